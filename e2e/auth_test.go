@@ -17,30 +17,30 @@ import (
 
 // expectAuthLifecycle enables authentication on a running cluster, changes the root password, scales down,
 // and disables authentication. Scaling down shows that the operator authenticates as root.
-func (c *cluster) expectUsers(ctx context.Context) {
+func (c *cluster) expectAuthLifecycle(ctx context.Context) {
 	GinkgoHelper()
 	By("enabling authentication")
 	c.writePassword(ctx, "first")
 	c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) {
 		object.Spec.Auth = &v1alpha1.AuthSpec{RootCredentialsSecretRef: v1alpha1.SecretRef{Name: "root"}}
 	})
-	c.untilAuth(ctx)
-	c.expectCtl(ctx, 3, "--user=root:first")
+	c.awaitAuthReady(ctx)
+	c.expectCtlMemberList(ctx, 3, "--user=root:first")
 	c.expectRefused(ctx, c.insecureClient(ctx, 0))
 	first := startWriter(c.rootClient("first"), "root/")
 	first.expectProgress(ctx, 10)
 
 	By("changing the root password")
 	c.writePassword(ctx, "second")
-	Eventually(func(ctx context.Context) error { return c.enters(ctx, "second") }).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
-	Expect(c.enters(ctx, "first")).NotTo(Succeed())
-	first.checkAll(ctx, c.rootClient("second"))
-	c.untilAuth(ctx)
+	Eventually(func(ctx context.Context) error { return c.tryPassword(ctx, "second") }).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
+	Expect(c.tryPassword(ctx, "first")).NotTo(Succeed())
+	first.verifyWrites(ctx, c.rootClient("second"))
+	c.awaitAuthReady(ctx)
 
 	By("scaling down")
 	c.scale(ctx, 1)
-	c.untilReady(ctx)
-	Expect(c.enters(ctx, "second")).To(Succeed())
+	c.awaitReady(ctx)
+	Expect(c.tryPassword(ctx, "second")).To(Succeed())
 
 	By("disabling authentication")
 	c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.Auth = nil })
@@ -48,7 +48,7 @@ func (c *cluster) expectUsers(ctx context.Context) {
 		_, err := c.insecureClient(ctx, 0).Get(ctx, "root/")
 		return err
 	}).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
-	c.untilReady(ctx)
+	c.awaitReady(ctx)
 }
 
 // writePassword creates or updates the Secret "root".
@@ -66,7 +66,7 @@ func (c *cluster) writePassword(ctx context.Context, password string) {
 }
 
 // awaitAuthReady waits until the AuthReady condition is true.
-func (c *cluster) untilAuth(ctx context.Context) {
+func (c *cluster) awaitAuthReady(ctx context.Context) {
 	GinkgoHelper()
 	Eventually(func(g Gomega, ctx context.Context) {
 		object, err := c.get(ctx)
@@ -83,11 +83,11 @@ func (c *cluster) rootConfig(password string) clientv3.Config {
 
 func (c *cluster) rootClient(password string) *clientv3.Client {
 	GinkgoHelper()
-	return clientOf(c.rootConfig(password))
+	return newClientFromConfig(c.rootConfig(password))
 }
 
 // tryPassword reads a key as root with the given password.
-func (c *cluster) enters(ctx context.Context, password string) error {
+func (c *cluster) tryPassword(ctx context.Context, password string) error {
 	config := c.rootConfig(password)
 	config.DialTimeout = 5 * time.Second
 	etcd, err := clientv3.New(config)

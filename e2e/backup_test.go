@@ -34,26 +34,26 @@ var _ = Describe("backups", Ordered, func() {
 	)
 
 	BeforeAll(func(ctx context.Context) {
-		namespace = env.namespace(ctx)
+		namespace = env.createNamespace(ctx)
 		c = &cluster{env: env, key: client.ObjectKey{Namespace: namespace, Name: "kept"}}
-		issuer, err := pki.NewAuthority("somebody's own", time.Hour, time.Now())
+		issuer, err := pki.NewCA("somebody's own", time.Hour, time.Now())
 		Expect(err).NotTo(HaveOccurred())
 		c.writeCertificate(ctx, "mine", issuer)
 		c.writePassword(ctx, "first")
 		createCluster(ctx, namespace, "kept", v1alpha1.EngineRocksDB, replicas, func(object *v1alpha1.MetaStoreCluster) {
-			mine := &v1alpha1.SecretRef{Name: "mine"}
-			source := &v1alpha1.TLSSource{SecretRef: mine}
+			userSecret := &v1alpha1.SecretRef{Name: "mine"}
+			source := &v1alpha1.TLSSource{SecretRef: userSecret}
 			object.Spec.TLS = &v1alpha1.TLSSpec{
-				Client: &v1alpha1.ClientTLS{Mode: v1alpha1.TLSRequired, Source: source, ClientCertificates: v1alpha1.ClientCertificatesRequired, OperatorSecretRef: mine},
+				Client: &v1alpha1.ClientTLS{Mode: v1alpha1.TLSRequired, Source: source, ClientCertificates: v1alpha1.ClientCertificatesRequired, OperatorSecretRef: userSecret},
 				Peer:   &v1alpha1.PeerTLS{Mode: v1alpha1.TLSRequired, Source: source},
 			}
 			object.Spec.Auth = &v1alpha1.AuthSpec{RootCredentialsSecretRef: v1alpha1.SecretRef{Name: "root"}}
 		})
-		c.untilReady(ctx)
-		c.untilAuth(ctx)
+		c.awaitReady(ctx)
+		c.awaitAuthReady(ctx)
 		config := c.clientConfig(0, c.tlsConfig(ctx))
 		config.Username, config.Password = "root", "first"
-		etcd = clientOf(config)
+		etcd = newClientFromConfig(config)
 		w = startWriter(etcd, "written/")
 		w.expectProgress(ctx, 50)
 	}, NodeTimeout(2*readyTimeout))
@@ -62,8 +62,8 @@ var _ = Describe("backups", Ordered, func() {
 	It("are complete with a manifest, and pass a restore test", func(ctx context.Context) {
 		before, err := etcd.Get(ctx, "written/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		Expect(err).NotTo(HaveOccurred())
-		b := c.backup(ctx, "tested", func(s *v1alpha1.MetaStoreBackupSpec) { s.Verify = v1alpha1.VerifyRestoreTest })
-		b = c.untilComplete(ctx, b.Name)
+		b := c.createBackup(ctx, "tested", func(s *v1alpha1.MetaStoreBackupSpec) { s.Verify = v1alpha1.VerifyRestoreTest })
+		b = c.awaitBackupComplete(ctx, b.Name)
 		object, err := c.get(ctx)
 		Expect(err).NotTo(HaveOccurred())
 		m := b.Status.Manifest
@@ -89,14 +89,14 @@ var _ = Describe("backups", Ordered, func() {
 			_, err := etcd.Put(ctx, fmt.Sprintf("large/%d", i), string(value))
 			Expect(err).NotTo(HaveOccurred())
 		}
-		c.backup(ctx, "in-the-midst")
+		c.createBackup(ctx, "in-the-midst")
 		Eventually(c.jobPods).WithContext(ctx).WithArguments("in-the-midst-take").WithTimeout(readyTimeout).
 			Should(ContainElement(HaveField("Status.Phase", corev1.PodRunning)))
 		follower := c.pod(ctx, 2)
 		Expect(env.client.Delete(ctx, &follower)).To(Succeed())
-		b := c.untilComplete(ctx, "in-the-midst")
+		b := c.awaitBackupComplete(ctx, "in-the-midst")
 		Expect(b.Status.Manifest.SnapshotBytes).To(BeNumerically(">", 48<<20))
-		c.untilReady(ctx)
+		c.awaitReady(ctx)
 	}, NodeTimeout(2*readyTimeout))
 
 	It("are created and deleted by a schedule, along with their artifacts", func(ctx context.Context) {
@@ -105,7 +105,7 @@ var _ = Describe("backups", Ordered, func() {
 			Spec: v1alpha1.MetaStoreBackupScheduleSpec{
 				Schedule: "@yearly", TimeZone: "Europe/Berlin", Retention: &v1alpha1.BackupRetention{KeepLast: ptr.To(int32(1))},
 				Template: v1alpha1.BackupTemplate{Spec: v1alpha1.MetaStoreBackupSpec{
-					ClusterRef: v1alpha1.ClusterRef{Name: c.key.Name}, BackupSettings: v1alpha1.BackupSettings{Destination: toBackups("scheduled")},
+					ClusterRef: v1alpha1.ClusterRef{Name: c.key.Name}, BackupSettings: v1alpha1.BackupSettings{Destination: backupPVCDestination("scheduled")},
 					DeletionPolicy: v1alpha1.ArtifactDelete,
 				}},
 			},
@@ -113,7 +113,7 @@ var _ = Describe("backups", Ordered, func() {
 		Expect(env.client.Create(ctx, s)).To(Succeed())
 		var first string
 		for _, word := range []string{"first", "second"} {
-			_, err := env.kube(ctx, "", "-n", namespace, "annotate", "--overwrite", "metastorebackupschedule/yearly", v1alpha1.AnnotationBackupNow+"="+word)
+			_, err := env.runKubectl(ctx, "", "-n", namespace, "annotate", "--overwrite", "metastorebackupschedule/yearly", v1alpha1.AnnotationBackupNow+"="+word)
 			Expect(err).NotTo(HaveOccurred())
 			Eventually(func(g Gomega, ctx context.Context) {
 				g.Expect(env.client.Get(ctx, client.ObjectKeyFromObject(s), s)).To(Succeed())
@@ -132,23 +132,23 @@ var _ = Describe("backups", Ordered, func() {
 	}, NodeTimeout(2*readyTimeout))
 
 	It("fail with a reason if the destination is missing or unreachable", func(ctx context.Context) {
-		soon := func(s *v1alpha1.MetaStoreBackupSpec) {
+		failFast := func(s *v1alpha1.MetaStoreBackupSpec) {
 			s.ActiveDeadlineSeconds, s.BackoffLimit = ptr.To(int64(150)), ptr.To(int32(0))
 		}
-		c.backup(ctx, "no-claim", func(s *v1alpha1.MetaStoreBackupSpec) {
+		c.createBackup(ctx, "no-claim", func(s *v1alpha1.MetaStoreBackupSpec) {
 			s.Destination, s.ActiveDeadlineSeconds = v1alpha1.BackupDestination{PVC: &v1alpha1.PVCDestination{ClaimName: "none"}}, ptr.To(int64(10))
 		})
 		Expect(env.client.Create(ctx, &corev1.Secret{
 			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "s3"},
 			StringData: map[string]string{v1alpha1.StoreKeyAccessKeyID: "a", v1alpha1.StoreKeySecretAccessKey: "b"},
 		})).To(Succeed())
-		c.backup(ctx, "no-store", soon, func(s *v1alpha1.MetaStoreBackupSpec) {
+		c.createBackup(ctx, "no-store", failFast, func(s *v1alpha1.MetaStoreBackupSpec) {
 			s.Destination = v1alpha1.BackupDestination{ObjectStore: &v1alpha1.ObjectStoreDestination{
 				Endpoint: "http://" + c.memberHost(0) + ":1", Bucket: "none", Region: "a", CredentialsSecretRef: &v1alpha1.SecretRef{Name: "s3"},
 			}}
 		})
-		c.untilFailed(ctx, "no-claim", "ClaimMissing")
-		c.untilFailed(ctx, "no-store", "Unreachable")
+		c.awaitBackupFailed(ctx, "no-claim", "ClaimMissing")
+		c.awaitBackupFailed(ctx, "no-store", "Unreachable")
 	}, NodeTimeout(readyTimeout))
 
 	It("fail with a reason if the destination is full or read-only, and leave existing files intact", func(ctx context.Context) {
@@ -156,9 +156,9 @@ var _ = Describe("backups", Ordered, func() {
 	}, NodeTimeout(readyTimeout))
 
 	It("are taken before a cluster is deleted with its volumes", func(ctx context.Context) {
-		w.checkAll(ctx, etcd)
+		w.verifyWrites(ctx, etcd)
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) {
-			object.Spec.DeletionPolicy, object.Spec.DeletionBackup = v1alpha1.DeletionBackup, &v1alpha1.BackupSettings{Destination: toBackups("last")}
+			object.Spec.DeletionPolicy, object.Spec.DeletionBackup = v1alpha1.DeletionBackup, &v1alpha1.BackupSettings{Destination: backupPVCDestination("last")}
 		})
 		Eventually(func(g Gomega, ctx context.Context) {
 			object, err := c.get(ctx)
@@ -172,33 +172,33 @@ var _ = Describe("backups", Ordered, func() {
 			_, err := c.get(ctx)
 			return apierrors.IsNotFound(err)
 		}).WithContext(ctx).WithTimeout(readyTimeout).Should(BeTrue())
-		Eventually(c.claims).WithContext(ctx).WithTimeout(readyTimeout).Should(ConsistOf("backups"))
+		Eventually(c.pvcNames).WithContext(ctx).WithTimeout(readyTimeout).Should(ConsistOf("backups"))
 		list := &v1alpha1.MetaStoreBackupList{}
 		Expect(env.client.List(ctx, list, client.InNamespace(namespace), client.HasLabels{v1alpha1.LabelPurpose})).To(Succeed())
 		Expect(list.Items).To(HaveLen(1))
 		Expect(meta.IsStatusConditionTrue(list.Items[0].Status.Conditions, v1alpha1.ConditionComplete)).To(BeTrue())
 
 		By("deleting the backup PVC, which no pod uses any more")
-		claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "backups"}}
-		Expect(env.client.Delete(ctx, claim)).To(Succeed())
-		env.untilGone(ctx, claim)
+		pvc := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "backups"}}
+		Expect(env.client.Delete(ctx, pvc)).To(Succeed())
+		env.awaitDeleted(ctx, pvc)
 	}, NodeTimeout(2*readyTimeout))
 })
 
 // backupPVCDestination returns a subdirectory of the PVC "backups", which is created on first use.
-func toBackups(folder string) v1alpha1.BackupDestination {
+func backupPVCDestination(dir string) v1alpha1.BackupDestination {
 	return v1alpha1.BackupDestination{PVC: &v1alpha1.PVCDestination{
-		ClaimName: "backups", SubPath: folder, Create: &v1alpha1.CreatedClaim{Size: resource.MustParse("1Gi")},
+		ClaimName: "backups", SubPath: dir, Create: &v1alpha1.CreatedClaim{Size: resource.MustParse("1Gi")},
 	}}
 }
 
 // createBackup creates a MetaStoreBackup of the cluster.
-func (c *cluster) backup(ctx context.Context, name string, edits ...func(*v1alpha1.MetaStoreBackupSpec)) *v1alpha1.MetaStoreBackup {
+func (c *cluster) createBackup(ctx context.Context, name string, edits ...func(*v1alpha1.MetaStoreBackupSpec)) *v1alpha1.MetaStoreBackup {
 	GinkgoHelper()
 	b := &v1alpha1.MetaStoreBackup{
 		ObjectMeta: metav1.ObjectMeta{Namespace: c.key.Namespace, Name: name},
 		Spec: v1alpha1.MetaStoreBackupSpec{
-			ClusterRef: v1alpha1.ClusterRef{Name: c.key.Name}, BackupSettings: v1alpha1.BackupSettings{Destination: toBackups("asked-for")},
+			ClusterRef: v1alpha1.ClusterRef{Name: c.key.Name}, BackupSettings: v1alpha1.BackupSettings{Destination: backupPVCDestination("asked-for")},
 		},
 	}
 	for _, edit := range edits {
@@ -209,20 +209,20 @@ func (c *cluster) backup(ctx context.Context, name string, edits ...func(*v1alph
 }
 
 // awaitBackupComplete waits until a backup is complete.
-func (c *cluster) untilComplete(ctx context.Context, name string) *v1alpha1.MetaStoreBackup {
+func (c *cluster) awaitBackupComplete(ctx context.Context, name string) *v1alpha1.MetaStoreBackup {
 	GinkgoHelper()
-	return c.untilEnded(ctx, name, v1alpha1.ConditionComplete)
+	return c.awaitBackupFinished(ctx, name, v1alpha1.ConditionComplete)
 }
 
 // awaitBackupFailed waits until a backup fails with the given reason.
-func (c *cluster) untilFailed(ctx context.Context, name, reason string) {
+func (c *cluster) awaitBackupFailed(ctx context.Context, name, reason string) {
 	GinkgoHelper()
-	b := c.untilEnded(ctx, name, v1alpha1.ConditionFailed)
+	b := c.awaitBackupFinished(ctx, name, v1alpha1.ConditionFailed)
 	Expect(meta.FindStatusCondition(b.Status.Conditions, v1alpha1.ConditionFailed).Reason).To(Equal(reason), "%+v", b.Status.Conditions)
 	Eventually(backupEvents).WithContext(ctx).WithArguments(c.key.Namespace, name).WithTimeout(progressTimeout).Should(ContainElement(reason))
 }
 
-func (c *cluster) untilEnded(ctx context.Context, name, condition string) *v1alpha1.MetaStoreBackup {
+func (c *cluster) awaitBackupFinished(ctx context.Context, name, condition string) *v1alpha1.MetaStoreBackup {
 	GinkgoHelper()
 	b := &v1alpha1.MetaStoreBackup{}
 	Eventually(func(g Gomega, ctx context.Context) {

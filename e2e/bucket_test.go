@@ -42,20 +42,20 @@ type bucket struct {
 // startBucket runs the S3 server until the spec ends, on an address that pods can reach.
 func startBucket(ctx context.Context) *bucket {
 	GinkgoHelper()
-	env.needsNodes()
+	env.requireNodeAccess()
 	host := env.addressForPods(ctx)
 	b := &bucket{address: freeport.On(host)}
-	authority, err := pki.NewAuthority("bucket", time.Hour, time.Now())
+	ca, err := pki.NewCA("bucket", time.Hour, time.Now())
 	Expect(err).NotTo(HaveOccurred())
-	made, err := pki.Issue(authority, pki.Request{
+	created, err := pki.Issue(ca, pki.Request{
 		CommonName: bucketName, Names: []string{host}, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}, time.Hour, time.Now())
 	Expect(err).NotTo(HaveOccurred())
-	b.ca = made.CA
+	b.ca = created.CA
 	dir := GinkgoT().TempDir()
 	cert, key, objects, sidecar := filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key"), filepath.Join(dir, "objects"), filepath.Join(dir, "sidecar")
-	Expect(os.WriteFile(cert, made.Cert, 0o600)).To(Succeed())
-	Expect(os.WriteFile(key, made.Key, 0o600)).To(Succeed())
+	Expect(os.WriteFile(cert, created.Cert, 0o600)).To(Succeed())
+	Expect(os.WriteFile(key, created.Key, 0o600)).To(Succeed())
 	Expect(os.Mkdir(objects, 0o700)).To(Succeed())
 	Expect(os.Mkdir(sidecar, 0o700)).To(Succeed())
 	server := exec.Command(mustGetenv("S3_SERVER"), "--access", bucketUser, "--secret", bucketSecret, "--region", bucketRegion,
@@ -105,7 +105,7 @@ func (e *environment) addressForPods(ctx context.Context) string {
 }
 
 // objectKeys lists the objects in the bucket.
-func (b *bucket) names(ctx context.Context) []string {
+func (b *bucket) objectKeys(ctx context.Context) []string {
 	GinkgoHelper()
 	var out []string
 	for o := range b.client.ListObjects(ctx, bucketName, minio.ListObjectsOptions{Recursive: true}) {
@@ -153,46 +153,46 @@ func (b *bucket) writeSecrets(ctx context.Context, namespace string) {
 
 // expectBucketBackupAndRestore takes an encrypted backup to a bucket, bootstraps another cluster from it, and
 // deletes the backup with its artifact. It also checks that invalid credentials are reported.
-func (c *cluster) expectBucket(ctx context.Context) {
+func (c *cluster) expectBucketBackupAndRestore(ctx context.Context) {
 	GinkgoHelper()
 	b := startBucket(ctx)
 	b.writeSecrets(ctx, c.key.Namespace)
-	want, _ := keysOf(ctx, c.serviceClient(ctx), "")
+	want, _ := readKeys(ctx, c.serviceClient(ctx), "")
 
 	By("backing up with valid and with invalid credentials")
-	c.backup(ctx, "in-a-bucket", func(s *v1alpha1.MetaStoreBackupSpec) {
+	c.createBackup(ctx, "in-a-bucket", func(s *v1alpha1.MetaStoreBackupSpec) {
 		s.Destination, s.DeletionPolicy = b.destination("right"), v1alpha1.ArtifactDelete
 		s.Encryption = &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "keys"}}
 	})
-	c.backup(ctx, "refused", func(s *v1alpha1.MetaStoreBackupSpec) {
+	c.createBackup(ctx, "refused", func(s *v1alpha1.MetaStoreBackupSpec) {
 		s.Destination, s.BackoffLimit = b.destination("wrong"), new(int32)
 	})
-	made := c.untilComplete(ctx, "in-a-bucket")
-	Expect(made.Status.Manifest.Encryption).To(Equal("age"))
-	Expect(made.Status.Manifest.Keys).To(BeEquivalentTo(len(want)))
-	c.untilFailed(ctx, "refused", "AccessDenied")
-	folder := "metastore/" + made.Status.Artifact + "/"
-	Expect(b.names(ctx)).To(HaveLen(2))
-	Expect(b.names(ctx)).To(HaveEach(HavePrefix(folder)))
-	Expect(string(b.head(ctx, folder+"snapshot.db.zst.age"))).To(HavePrefix("age-encryption.org/v1"))
+	created := c.awaitBackupComplete(ctx, "in-a-bucket")
+	Expect(created.Status.Manifest.Encryption).To(Equal("age"))
+	Expect(created.Status.Manifest.Keys).To(BeEquivalentTo(len(want)))
+	c.awaitBackupFailed(ctx, "refused", "AccessDenied")
+	dir := "metastore/" + created.Status.Artifact + "/"
+	Expect(b.objectKeys(ctx)).To(HaveLen(2))
+	Expect(b.objectKeys(ctx)).To(HaveEach(HavePrefix(dir)))
+	Expect(string(b.head(ctx, dir+"snapshot.db.zst.age"))).To(HavePrefix("age-encryption.org/v1"))
 
 	By("bootstrapping another cluster from the backup")
 	other := createCluster(ctx, c.key.Namespace, "from-a-bucket", v1alpha1.EngineMemory, 1, func(object *v1alpha1.MetaStoreCluster) {
 		object.Spec.Bootstrap = &v1alpha1.BootstrapSpec{Restore: "from-a-bucket"}
 	})
-	c.restore(ctx, "from-a-bucket", v1alpha1.MetaStoreRestoreSpec{
+	c.createRestore(ctx, "from-a-bucket", v1alpha1.MetaStoreRestoreSpec{
 		Mode: v1alpha1.RestoreNewCluster, ClusterName: "from-a-bucket",
 		Source: &v1alpha1.RestoreSource{BackupRef: &v1alpha1.BackupRef{Name: "in-a-bucket"}},
 	})
-	other.untilReady(ctx)
-	c.untilRestored(ctx, "from-a-bucket", v1alpha1.ConditionComplete)
-	got, _ := keysOf(ctx, other.serviceClient(ctx), "")
+	other.awaitReady(ctx)
+	c.awaitRestore(ctx, "from-a-bucket", v1alpha1.ConditionComplete)
+	got, _ := readKeys(ctx, other.serviceClient(ctx), "")
 	Expect(got).To(Equal(want))
 
 	By("deleting the backup while another one remains")
-	c.backup(ctx, "stays", func(s *v1alpha1.MetaStoreBackupSpec) { s.Destination = b.destination("right") })
-	stays := c.untilComplete(ctx, "stays")
-	Expect(env.client.Delete(ctx, made)).To(Succeed())
-	env.untilGone(ctx, made)
-	Expect(b.names(ctx)).To(HaveEach(HavePrefix("metastore/" + stays.Status.Artifact + "/")))
+	c.createBackup(ctx, "stays", func(s *v1alpha1.MetaStoreBackupSpec) { s.Destination = b.destination("right") })
+	stays := c.awaitBackupComplete(ctx, "stays")
+	Expect(env.client.Delete(ctx, created)).To(Succeed())
+	env.awaitDeleted(ctx, created)
+	Expect(b.objectKeys(ctx)).To(HaveEach(HavePrefix("metastore/" + stays.Status.Artifact + "/")))
 }

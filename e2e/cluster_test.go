@@ -51,13 +51,13 @@ func (c *cluster) get(ctx context.Context) (*v1alpha1.MetaStoreCluster, error) {
 // scale changes spec.replicas as `kubectl scale` does.
 func (c *cluster) scale(ctx context.Context, replicas int32) {
 	GinkgoHelper()
-	_, err := c.env.kube(ctx, "", "-n", c.key.Namespace, "scale", "metastorecluster/"+c.key.Name, fmt.Sprintf("--replicas=%d", replicas))
+	_, err := c.env.runKubectl(ctx, "", "-n", c.key.Namespace, "scale", "metastorecluster/"+c.key.Name, fmt.Sprintf("--replicas=%d", replicas))
 	Expect(err).NotTo(HaveOccurred())
 }
 
 // awaitReady waits until the operator has observed the latest spec and reports Ready, and the desired number
 // of pods are ready.
-func (c *cluster) untilReady(ctx context.Context) *v1alpha1.MetaStoreCluster {
+func (c *cluster) awaitReady(ctx context.Context) *v1alpha1.MetaStoreCluster {
 	GinkgoHelper()
 	var object *v1alpha1.MetaStoreCluster
 	Eventually(func(g Gomega, ctx context.Context) {
@@ -145,7 +145,7 @@ func (e *environment) crash(ctx context.Context, pod corev1.Pod) {
 	}
 	_, id, _ := strings.Cut(pod.Status.ContainerStatuses[0].ContainerID, "://")
 	Expect(id).NotTo(BeEmpty())
-	e.onNode(ctx, pod.Spec.NodeName, `for p in /proc/[0-9]*; do if grep -qs `+id+` "$p/cgroup"; then kill -KILL "${p#/proc/}" || true; fi; done`)
+	e.runOnNode(ctx, pod.Spec.NodeName, `for p in /proc/[0-9]*; do if grep -qs `+id+` "$p/cgroup"; then kill -KILL "${p#/proc/}" || true; fi; done`)
 }
 
 func podReady(pod corev1.Pod) bool {

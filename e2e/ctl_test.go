@@ -10,9 +10,9 @@ import (
 
 // expectCtlMemberList runs `metastore ctl member list` in a member's container and checks the number of
 // started members.
-func (c *cluster) expectCtl(ctx context.Context, members int, flags ...string) {
+func (c *cluster) expectCtlMemberList(ctx context.Context, members int, flags ...string) {
 	GinkgoHelper()
-	out, err := env.kube(ctx, "", append([]string{"exec", "-n", c.key.Namespace, c.podName(0), "--", "metastore", "ctl", "member", "list",
+	out, err := env.runKubectl(ctx, "", append([]string{"exec", "-n", c.key.Namespace, c.podName(0), "--", "metastore", "ctl", "member", "list",
 		"--dial-timeout=" + progressTimeout.String(), "--command-timeout=" + progressTimeout.String()}, flags...)...)
 	Expect(err).NotTo(HaveOccurred())
 	Expect(strings.Count(out, ", started, ")).To(Equal(members), "%s", out)

@@ -24,46 +24,46 @@ const requestTimeout = 10 * time.Second
 // settings, including retries; some connect through the Service, and some to all members by name. Each client
 // continuously runs puts, gets, transactions and deletes, and counts the failures. In addition, a watcher
 // must see every put once and in order, and another client keeps a lease alive.
-type checker struct {
+type availabilityChecker struct {
 	prefix     string
 	ttlSeconds int64 // lease TTL; a client abandons the lease after that long without a response
 	stop       context.CancelFunc
 	running    sync.WaitGroup
 
-	mu       sync.Mutex
-	requests int
-	failures map[string]int // by operation and error message
-	slowest  time.Duration
-	puts     map[string]int // acknowledged puts by client
-	watched  map[string]int // number of the last put that the watcher saw, by client
-	broken   []string       // violated guarantees
+	mu         sync.Mutex
+	requests   int
+	failures   map[string]int // by operation and error message
+	maxLatency time.Duration
+	puts       map[string]int // acknowledged puts by client
+	watched    map[string]int // number of the last put that the watcher saw, by client
+	violations []string       // violated guarantees
 }
 
 // startChecker starts a checker that runs until shutdown is called or the Ginkgo container ends.
-func (c *cluster) startChecker(ctx context.Context, prefix string, replicas int, edits ...func(*checker)) *checker {
+func (c *cluster) startChecker(ctx context.Context, prefix string, replicas int, edits ...func(*availabilityChecker)) *availabilityChecker {
 	GinkgoHelper()
 	run, cancel := context.WithCancel(context.Background())
-	k := &checker{prefix: prefix, ttlSeconds: 15, stop: cancel, failures: map[string]int{}, puts: map[string]int{}, watched: map[string]int{}}
+	k := &availabilityChecker{prefix: prefix, ttlSeconds: 15, stop: cancel, failures: map[string]int{}, puts: map[string]int{}, watched: map[string]int{}}
 	for _, edit := range edits {
 		edit(k)
 	}
-	DeferCleanup(k.end)
+	DeferCleanup(k.shutdown)
 	watching, holding := c.defaultClient(ctx, replicas), c.defaultClient(ctx, 0)
 	before, err := watching.Get(ctx, prefix)
 	Expect(err).NotTo(HaveOccurred())
-	k.goes(func() { k.watch(run, watching, before.Header.Revision+1) })
+	k.spawn(func() { k.watch(run, watching, before.Header.Revision+1) })
 	lease, err := holding.Grant(ctx, k.ttlSeconds)
 	Expect(err).NotTo(HaveOccurred())
-	k.goes(func() { k.hold(run, holding, lease.ID) })
+	k.spawn(func() { k.keepLeaseAlive(run, holding, lease.ID) })
 	for i := range 4 {
 		etcd := c.defaultClient(ctx, replicas*(i%2)) // alternates between the Service and the members
-		k.goes(func() { k.work(run, etcd, fmt.Sprintf("%sclient%d/", prefix, i)) })
+		k.spawn(func() { k.runWorkload(run, etcd, fmt.Sprintf("%sclient%d/", prefix, i)) })
 	}
 	return k
 }
 
 // withLongLease lets the lease survive a temporary loss of quorum.
-func patient(k *checker) { k.ttlSeconds = 120 }
+func withLongLease(k *availabilityChecker) { k.ttlSeconds = 120 }
 
 // defaultClient returns a client with default settings. It connects to the Service if members is 0, and
 // otherwise to that many members by name.
@@ -71,13 +71,13 @@ func (c *cluster) defaultClient(ctx context.Context, members int) *clientv3.Clie
 	GinkgoHelper()
 	if members == 0 {
 		address, dial := c.serviceAddress(ctx)
-		return clientOf(clientv3.Config{Endpoints: []string{"http://" + address}, DialOptions: dialWith(dial)})
+		return newClientFromConfig(clientv3.Config{Endpoints: []string{"http://" + address}, DialOptions: dialWith(dial)})
 	}
 	var endpoints []string
 	for ordinal := range members {
 		endpoints = append(endpoints, fmt.Sprintf("http://%s:%d", c.podName(ordinal), clientPort))
 	}
-	return clientOf(clientv3.Config{Endpoints: endpoints, DialOptions: dialWith(c.dialPod)})
+	return newClientFromConfig(clientv3.Config{Endpoints: endpoints, DialOptions: dialWith(c.dialPod)})
 }
 
 func dialWith(dial func(context.Context, string) (net.Conn, error)) []grpc.DialOption {
@@ -87,7 +87,7 @@ func dialWith(dial func(context.Context, string) (net.Conn, error)) []grpc.DialO
 	return []grpc.DialOption{grpc.WithContextDialer(dial)}
 }
 
-func clientOf(config clientv3.Config) *clientv3.Client {
+func newClientFromConfig(config clientv3.Config) *clientv3.Client {
 	GinkgoHelper()
 	config.Logger = zap.NewNop() // the specs cause retries on purpose
 	etcd, err := clientv3.New(config)
@@ -96,27 +96,27 @@ func clientOf(config clientv3.Config) *clientv3.Client {
 	return etcd
 }
 
-func (k *checker) goes(fn func()) { k.running.Go(fn) }
+func (k *availabilityChecker) spawn(fn func()) { k.running.Go(fn) }
 
 // runWorkload simulates one application.
-func (k *checker) work(ctx context.Context, etcd *clientv3.Client, prefix string) {
+func (k *availabilityChecker) runWorkload(ctx context.Context, etcd *clientv3.Client, prefix string) {
 	for i := 1; ctx.Err() == nil; i++ {
 		key, value := prefix+fmt.Sprint(i), fmt.Sprint(i)
-		if k.ask(ctx, "put", func(ctx context.Context) error {
+		if k.request(ctx, "put", func(ctx context.Context) error {
 			_, err := etcd.Put(ctx, prefix+"count", value)
 			return err
 		}) {
-			k.acknowledged(prefix, i)
+			k.recordPut(prefix, i)
 		}
-		k.ask(ctx, "txn", func(ctx context.Context) error {
+		k.request(ctx, "txn", func(ctx context.Context) error {
 			_, err := etcd.Txn(ctx).If(clientv3.Compare(clientv3.Version(key), "=", 0)).Then(clientv3.OpPut(key, value)).Commit()
 			return err
 		})
-		k.ask(ctx, "get", func(ctx context.Context) error {
+		k.request(ctx, "get", func(ctx context.Context) error {
 			_, err := etcd.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithLimit(10))
 			return err
 		})
-		k.ask(ctx, "delete", func(ctx context.Context) error {
+		k.request(ctx, "delete", func(ctx context.Context) error {
 			_, err := etcd.Delete(ctx, key)
 			return err
 		})
@@ -125,25 +125,25 @@ func (k *checker) work(ctx context.Context, etcd *clientv3.Client, prefix string
 
 // request makes one request and reports whether it succeeded. The outcome is counted unless the checker was
 // stopped meanwhile.
-func (k *checker) ask(ctx context.Context, what string, fn func(context.Context) error) bool {
-	asked, cancel := context.WithTimeout(ctx, requestTimeout)
+func (k *availabilityChecker) request(ctx context.Context, what string, fn func(context.Context) error) bool {
+	requestCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	began := time.Now()
-	err := fn(asked)
+	start := time.Now()
+	err := fn(requestCtx)
 	if ctx.Err() != nil {
 		return false
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.requests++
-	k.slowest = max(k.slowest, time.Since(began))
+	k.maxLatency = max(k.maxLatency, time.Since(start))
 	if err != nil {
 		k.failures[what+": "+err.Error()]++
 	}
 	return err == nil
 }
 
-func (k *checker) acknowledged(prefix string, i int) {
+func (k *availabilityChecker) recordPut(prefix string, i int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.puts[prefix] = i
@@ -152,69 +152,69 @@ func (k *checker) acknowledged(prefix string, i int) {
 // watch checks that each client's counter increases by one at a time. A failed put may or may not have been
 // applied, so after a failure only a repeated or decreasing value is a violation. expectAllWatched checks the
 // final values.
-func (k *checker) watch(ctx context.Context, etcd *clientv3.Client, from int64) {
+func (k *availabilityChecker) watch(ctx context.Context, etcd *clientv3.Client, from int64) {
 	for response := range etcd.Watch(ctx, k.prefix, clientv3.WithPrefix(), clientv3.WithRev(from)) {
 		if err := response.Err(); err != nil && ctx.Err() == nil {
-			k.breaks("the watch ended: %v", err)
+			k.recordViolation("the watch ended: %v", err)
 		}
 		for _, event := range response.Events {
 			prefix, isCounter := strings.CutSuffix(string(event.Kv.Key), "count")
 			if isCounter {
-				k.saw(prefix, string(event.Kv.Value))
+				k.recordEvent(prefix, string(event.Kv.Value))
 			}
 		}
 	}
 }
 
-func (k *checker) saw(prefix, value string) {
+func (k *availabilityChecker) recordEvent(prefix, value string) {
 	var i int
 	if _, err := fmt.Sscan(value, &i); err != nil {
-		k.breaks("the watch saw %q", value)
+		k.recordViolation("the watch saw %q", value)
 		return
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if last := k.watched[prefix]; i != last+1 && len(k.failures) == 0 || i <= last {
-		k.broken = append(k.broken, fmt.Sprintf("the watch of %s saw %d after %d", prefix, i, last))
+		k.violations = append(k.violations, fmt.Sprintf("the watch of %s saw %d after %d", prefix, i, last))
 	}
 	k.watched[prefix] = i
 }
 
 // keepLeaseAlive keeps a lease alive while the checker runs.
-func (k *checker) hold(ctx context.Context, etcd *clientv3.Client, lease clientv3.LeaseID) {
-	answers, err := etcd.KeepAlive(ctx, lease)
+func (k *availabilityChecker) keepLeaseAlive(ctx context.Context, etcd *clientv3.Client, lease clientv3.LeaseID) {
+	responses, err := etcd.KeepAlive(ctx, lease)
 	if err != nil {
-		k.breaks("keep alive: %v", err)
+		k.recordViolation("keep alive: %v", err)
 		return
 	}
-	for range answers {
+	for range responses {
 	}
 	if ctx.Err() == nil {
-		k.breaks("the lease was lost")
+		k.recordViolation("the lease was lost")
 	}
 }
 
-func (k *checker) breaks(format string, args ...any) {
+func (k *availabilityChecker) recordViolation(format string, args ...any) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.broken = append(k.broken, fmt.Sprintf(format, args...))
+	k.violations = append(k.violations, fmt.Sprintf(format, args...))
 }
 
-func (k *checker) end() {
+func (k *availabilityChecker) shutdown() {
 	k.stop()
 	k.running.Wait()
 }
 
 // expectNoFailure reports and resets the request statistics, and expects no failed request and no violation.
-func (k *checker) expectNoFailure(scenario string) {
+func (k *availabilityChecker) expectNoFailure(scenario string) {
 	GinkgoHelper()
-	failures := k.expectNothingBroken(scenario)
+	failures := k.expectNoViolations(scenario)
 	Expect(failures).To(BeEmpty(), "the disruption was visible to clients")
 }
 
 // expectNoViolations is like expectNoFailure, but tolerates failed requests. It returns their counts by
 // operation and error message.
-func (k *checker) expectNothingBroken(scenario string) map[string]int {
+func (k *availabilityChecker) expectNoViolations(scenario string) map[string]int {
 	GinkgoHelper()
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -224,15 +224,15 @@ func (k *checker) expectNothingBroken(scenario string) map[string]int {
 		GinkgoWriter.Printf("%6d x %s\n", k.failures[what], what)
 	}
 	AddReportEntry("downtime", fmt.Sprintf("%s: %d requests, %d failed, the slowest took %s",
-		scenario, k.requests, failed, k.slowest.Round(time.Millisecond)))
+		scenario, k.requests, failed, k.maxLatency.Round(time.Millisecond)))
 	Expect(k.requests).To(BeNumerically(">", 100), "the clients made too few requests")
-	Expect(k.broken).To(BeEmpty())
-	k.requests, k.slowest = 0, 0
+	Expect(k.violations).To(BeEmpty())
+	k.requests, k.maxLatency = 0, 0
 	return k.failures
 }
 
 // expectRequests waits until n more requests have completed.
-func (k *checker) expectRequests(ctx context.Context, n int) {
+func (k *availabilityChecker) expectRequests(ctx context.Context, n int) {
 	GinkgoHelper()
 	answered := func() int {
 		k.mu.Lock()
@@ -244,7 +244,7 @@ func (k *checker) expectRequests(ctx context.Context, n int) {
 }
 
 // expectAllWatched waits until the watch has seen every acknowledged put.
-func (k *checker) expectAllWatched(ctx context.Context) {
+func (k *availabilityChecker) expectAllWatched(ctx context.Context) {
 	GinkgoHelper()
 	k.mu.Lock()
 	want := maps.Clone(k.puts)

@@ -44,7 +44,7 @@ type environment struct {
 
 	kubectl, nodeScript        string
 	serverImage, operatorImage string
-	logs                       string
+	logDir                     string
 	direct                     bool
 
 	manifest string // what installOperator applied
@@ -69,7 +69,7 @@ func newEnvironment() *environment {
 		config: config, client: c, clientset: clientset,
 		kubectl: mustGetenv("KUBECTL"), nodeScript: os.Getenv("NODE_SH"),
 		serverImage: mustGetenv("SERVER_IMAGE"), operatorImage: mustGetenv("OPERATOR_IMAGE"),
-		logs: mustGetenv("E2E_LOGS"), direct: os.Getenv("REACH") == "direct",
+		logDir: mustGetenv("E2E_LOGS"), direct: os.Getenv("REACH") == "direct",
 	}
 }
 
@@ -81,7 +81,7 @@ func mustGetenv(name string) string {
 }
 
 // runKubectl runs kubectl with the given standard input and returns its output.
-func (e *environment) kube(ctx context.Context, input string, args ...string) (string, error) {
+func (e *environment) runKubectl(ctx context.Context, input string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, e.kubectl, args...)
 	cmd.Stdin = strings.NewReader(input)
 	out, err := cmd.CombinedOutput()
@@ -95,15 +95,15 @@ func (e *environment) kube(ctx context.Context, input string, args ...string) (s
 // for the operator. The operator runs with the manifest's ServiceAccount.
 func (e *environment) installOperator(ctx context.Context) {
 	GinkgoHelper()
-	manifest, err := os.ReadFile(packaged("metastore-*.yaml"))
+	manifest, err := os.ReadFile(releaseFile("metastore-*.yaml"))
 	Expect(err).NotTo(HaveOccurred())
 	e.manifest = string(manifest)
-	_, err = e.kube(ctx, e.manifest, "apply", "--server-side", "--force-conflicts", "-f", "-")
+	_, err = e.runKubectl(ctx, e.manifest, "apply", "--server-side", "--force-conflicts", "-f", "-")
 	Expect(err).NotTo(HaveOccurred())
-	_, err = e.kube(ctx, "", "wait", "--for=condition=Established", "crd/metastoreclusters.metastore.io", "--timeout=60s")
+	_, err = e.runKubectl(ctx, "", "wait", "--for=condition=Established", "crd/metastoreclusters.metastore.io", "--timeout=60s")
 	Expect(err).NotTo(HaveOccurred())
 	e.findOperator(ctx)
-	e.untilOperator(ctx)
+	e.awaitOperatorRollout(ctx)
 }
 
 // findOperator locates the Deployment that installOperator applied.
@@ -126,12 +126,12 @@ func (e *environment) removeOperator(ctx context.Context) {
 	if e.manifest == "" {
 		return
 	}
-	_, err := e.kube(ctx, e.manifest, "delete", "--ignore-not-found", "--wait=false", "-f", "-")
+	_, err := e.runKubectl(ctx, e.manifest, "delete", "--ignore-not-found", "--wait=false", "-f", "-")
 	Expect(err).NotTo(HaveOccurred())
 }
 
 // createNamespace creates a namespace that is deleted when the Ginkgo container ends, unless KEEP=1.
-func (e *environment) namespace(ctx context.Context) string {
+func (e *environment) createNamespace(ctx context.Context) string {
 	GinkgoHelper()
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "e2e-"}}
 	Expect(e.client.Create(ctx, ns)).To(Succeed())
@@ -173,7 +173,7 @@ func (e *environment) nodeReady(ctx context.Context, name string) (bool, error) 
 }
 
 // runOnNode runs a shell command on a node and returns its output.
-func (e *environment) onNode(ctx context.Context, node, command string) string {
+func (e *environment) runOnNode(ctx context.Context, node, command string) string {
 	GinkgoHelper()
 	out, err := exec.CommandContext(ctx, e.nodeScript, "exec", node, "sh", "-euc", command).CombinedOutput()
 	Expect(err).NotTo(HaveOccurred(), "on %s: %s: %s", node, command, out)
@@ -181,7 +181,7 @@ func (e *environment) onNode(ctx context.Context, node, command string) string {
 }
 
 // awaitDeleted waits until an object no longer exists.
-func (e *environment) untilGone(ctx context.Context, object client.Object) {
+func (e *environment) awaitDeleted(ctx context.Context, object client.Object) {
 	GinkgoHelper()
 	Eventually(func(ctx context.Context) bool {
 		return apierrors.IsNotFound(e.client.Get(ctx, client.ObjectKeyFromObject(object), object))

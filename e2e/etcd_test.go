@@ -90,7 +90,7 @@ func newClient(address string, dial func(context.Context, string) (net.Conn, err
 	if dial != nil {
 		options = append(options, grpc.WithContextDialer(dial))
 	}
-	return clientOf(clientv3.Config{
+	return newClientFromConfig(clientv3.Config{
 		Endpoints: []string{"http://" + address}, DialOptions: options,
 		DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 3 * time.Second,
 	})

@@ -26,15 +26,15 @@ var _ = Describe("the Helm chart", Ordered, Serial, func() {
 	var (
 		namespace string
 		c         *cluster
-		k         *checker
-		r         release
+		k         *availabilityChecker
+		r         helmRelease
 	)
 
 	BeforeAll(func(ctx context.Context) {
-		namespace = env.namespace(ctx)
-		r = newRelease(ctx, "store", namespace)
+		namespace = env.createNamespace(ctx)
+		r = newHelmRelease(ctx, "store", namespace)
 		c = createCluster(ctx, namespace, "handed", v1alpha1.EngineRocksDB, replicas)
-		c.untilReady(ctx)
+		c.awaitReady(ctx)
 		By("stopping the operator of config/default")
 		env.scaleOperator(ctx, 0)
 		DeferCleanup(func(ctx context.Context) { env.scaleOperator(ctx, env.operatorReplicas) })
@@ -43,62 +43,62 @@ var _ = Describe("the Helm chart", Ordered, Serial, func() {
 	}, NodeTimeout(readyTimeout))
 	JustAfterEach(func(ctx context.Context) {
 		if CurrentSpecReport().Failed() {
-			out, err := env.kube(ctx, "", "-n", namespace, "logs", "deployment/"+r.deployment(), "--tail=40")
+			out, err := env.runKubectl(ctx, "", "-n", namespace, "logs", "deployment/"+r.deployment(), "--tail=40")
 			GinkgoWriter.Println(out, err)
 		}
 		env.collectOnFailure(ctx, namespace)
 	})
 
 	It("takes over a cluster without restarting its pods", func(ctx context.Context) {
-		pods := c.uids(ctx)
+		pods := c.podUIDs(ctx)
 		r.apply(ctx)
-		c.untilSeen(ctx, 1)
-		Expect(c.uids(ctx)).To(Equal(pods))
+		c.awaitReconciled(ctx, 1)
+		Expect(c.podUIDs(ctx)).To(Equal(pods))
 	}, NodeTimeout(readyTimeout))
 
 	It("is upgraded without restarting a member", func(ctx context.Context) {
-		pods := c.uids(ctx)
+		pods := c.podUIDs(ctx)
 		before := r.operator(ctx)
 		r.apply(ctx, "--set", "extraArgs[0]=--log-level=debug,replicas=2,clusterReads=false")
 		Expect(r.operator(ctx).Generation).To(BeNumerically(">", before.Generation))
-		c.untilSeen(ctx, 2)
-		Expect(c.uids(ctx)).To(Equal(pods))
+		c.awaitReconciled(ctx, 2)
+		Expect(c.podUIDs(ctx)).To(Equal(pods))
 		var out string
 		Eventually(func(ctx context.Context) (err error) { // an old pod may still be terminating
-			out, err = env.kube(ctx, "", "-n", namespace, "logs", "deployment/"+r.deployment(), "--all-pods")
+			out, err = env.runKubectl(ctx, "", "-n", namespace, "logs", "deployment/"+r.deployment(), "--all-pods")
 			return err
 		}).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
 		Expect(out).NotTo(ContainSubstring("forbidden"), "the operator lacks an RBAC permission")
 	}, NodeTimeout(readyTimeout))
 
 	It("is uninstalled, and the cluster keeps running", func(ctx context.Context) {
-		pods := c.uids(ctx)
+		pods := c.podUIDs(ctx)
 		r.remove(ctx)
 		Eventually(func(ctx context.Context) bool {
 			return apierrors.IsNotFound(env.client.Get(ctx, client.ObjectKey{Namespace: namespace, Name: r.deployment()}, &appsv1.Deployment{}))
 		}).WithContext(ctx).WithTimeout(progressTimeout).Should(BeTrue())
-		out, err := env.kube(ctx, "", "get", "crd", "-o", "name")
+		out, err := env.runKubectl(ctx, "", "get", "crd", "-o", "name")
 		Expect(err).NotTo(HaveOccurred())
 		Expect(out).To(ContainSubstring("metastoreclusters.metastore.io"))
 		object, err := c.get(ctx)
 		Expect(err).NotTo(HaveOccurred())
 		Expect(object.DeletionTimestamp).To(BeNil())
-		Expect(c.uids(ctx)).To(Equal(pods))
+		Expect(c.podUIDs(ctx)).To(Equal(pods))
 		k.expectNoFailure("a change of operators")
 		By("losing a pod while there is no operator")
 		c.replacePod(ctx, 1)
 	}, NodeTimeout(readyTimeout))
 
 	It("is reinstalled, and applies the changes that were made meanwhile", func(ctx context.Context) {
-		pods := c.uids(ctx)
+		pods := c.podUIDs(ctx)
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) {
 			object.Spec.Server = &v1alpha1.ServerSpec{SnapshotCount: ptr.To(int64(20000))}
 		})
 		r.apply(ctx, "--set-string", imageValues("serverImage", env.serverImage))
 		By("following docs/first-cluster.md meanwhile")
-		openTerminal(ctx, namespace).followFirstPage(ctx)
-		c.untilReady(ctx)
-		for name, uid := range c.uids(ctx) {
+		openTerminal(ctx, namespace).followTutorial(ctx)
+		c.awaitReady(ctx)
+		for name, uid := range c.podUIDs(ctx) {
 			Expect(uid).NotTo(Equal(pods[name]), "pod %s was not restarted", name)
 		}
 		k.expectAllWatched(ctx)
@@ -108,18 +108,18 @@ var _ = Describe("the Helm chart", Ordered, Serial, func() {
 
 // awaitReconciled makes a change that needs no restart, and waits until an operator has observed it. n must
 // differ from the previous call.
-func (c *cluster) untilSeen(ctx context.Context, n int32) {
+func (c *cluster) awaitReconciled(ctx context.Context, n int32) {
 	GinkgoHelper()
 	c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) {
 		object.Spec.Update = &v1alpha1.UpdateSpec{MinReadySeconds: ptr.To(n)}
 	})
-	c.untilReady(ctx)
+	c.awaitReady(ctx)
 }
 
 // scaleOperator scales the operator Deployment of config/default and waits for the result.
 func (e *environment) scaleOperator(ctx context.Context, replicas int32) {
 	GinkgoHelper()
-	_, err := e.kube(ctx, "", "-n", e.operator.Namespace, "scale", "deployment/"+e.operator.Name, fmt.Sprintf("--replicas=%d", replicas))
+	_, err := e.runKubectl(ctx, "", "-n", e.operator.Namespace, "scale", "deployment/"+e.operator.Name, fmt.Sprintf("--replicas=%d", replicas))
 	Expect(err).NotTo(HaveOccurred())
 	Eventually(func(g Gomega, ctx context.Context) {
 		var d appsv1.Deployment
@@ -131,23 +131,23 @@ func (e *environment) scaleOperator(ctx context.Context, replicas int32) {
 }
 
 // helmRelease is a release of the metastore chart that watches only its own namespace.
-type release struct {
+type helmRelease struct {
 	name, namespace string
 	// chart is the chart's URL or directory, and image is the operator image.
 	chart, image string
 }
 
 // newHelmRelease returns a release of the operator under test, whose chart comes from an OCI registry.
-func newRelease(ctx context.Context, name, namespace string) release {
+func newHelmRelease(ctx context.Context, name, namespace string) helmRelease {
 	GinkgoHelper()
-	r := release{name: name, namespace: namespace, image: env.operatorImage}
+	r := helmRelease{name: name, namespace: namespace, image: env.operatorImage}
 	r.chart = r.publishChart(ctx)
 	return r
 }
 
-func (r release) deployment() string { return r.name + "-metastore-operator" }
+func (r helmRelease) deployment() string { return r.name + "-metastore-operator" }
 
-func (r release) operator(ctx context.Context) *appsv1.Deployment {
+func (r helmRelease) operator(ctx context.Context) *appsv1.Deployment {
 	GinkgoHelper()
 	d := &appsv1.Deployment{}
 	Expect(env.client.Get(ctx, client.ObjectKey{Namespace: r.namespace, Name: r.deployment()}, d)).To(Succeed())
@@ -156,7 +156,7 @@ func (r release) operator(ctx context.Context) *appsv1.Deployment {
 
 // apply installs or upgrades the release and waits for the operator. It needs --take-ownership and
 // --force-conflicts because config/default installed the CRDs; users would not mix the two methods.
-func (r release) apply(ctx context.Context, arguments ...string) {
+func (r helmRelease) apply(ctx context.Context, arguments ...string) {
 	GinkgoHelper()
 	r.helm(ctx, append([]string{
 		"upgrade", "--install", r.name, r.chart, "--plain-http", "--take-ownership", "--force-conflicts", "--wait", "--timeout", "3m",
@@ -174,12 +174,12 @@ func imageValues(value, image string) string {
 	return fmt.Sprintf("%[1]s.registry=%[2]s,%[1]s.repository=%[3]s,%[1]s.tag=%[4]s", value, registry, repository, tag)
 }
 
-func (r release) remove(ctx context.Context) {
+func (r helmRelease) remove(ctx context.Context) {
 	GinkgoHelper()
 	r.helm(ctx, "uninstall", r.name, "--ignore-not-found", "--wait")
 }
 
-func (r release) helm(ctx context.Context, arguments ...string) {
+func (r helmRelease) helm(ctx context.Context, arguments ...string) {
 	GinkgoHelper()
 	ctx, cancel := context.WithTimeout(ctx, 4*time.Minute)
 	defer cancel()

@@ -22,16 +22,16 @@ import (
 // The Jobs in this spec resolve their keyspace through DNS and authenticate with its Secret.
 var _ = Describe("a keyspace", func() {
 	var namespace string
-	BeforeEach(func(ctx context.Context) { namespace = env.namespace(ctx) })
+	BeforeEach(func(ctx context.Context) { namespace = env.createNamespace(ctx) })
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
 	It("is backed up, restored in place and into another cluster, gets a final backup, and survives the recreation of all objects", func(ctx context.Context) {
-		here := createCluster(ctx, namespace, "here", v1alpha1.EngineRocksDB, 1, forTenants, func(c *v1alpha1.MetaStoreCluster) {
+		here := createCluster(ctx, namespace, "here", v1alpha1.EngineRocksDB, 1, withKeyspacesAndTLS, func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.DeletionPolicy = v1alpha1.DeletionDelete
 		})
-		there := createCluster(ctx, namespace, "there", v1alpha1.EngineRocksDB, 1, forTenants)
+		there := createCluster(ctx, namespace, "there", v1alpha1.EngineRocksDB, 1, withKeyspacesAndTLS)
 		blue := here.createKeyspace(ctx, "blue", v1alpha1.MetaStoreKeyspaceSpec{
-			DeletionPolicy: v1alpha1.KeyspaceBackup, DeletionBackup: &v1alpha1.BackupSettings{Destination: toBackups("last")},
+			DeletionPolicy: v1alpha1.KeyspaceBackup, DeletionBackup: &v1alpha1.BackupSettings{Destination: backupPVCDestination("last")},
 		})
 		etcd := here.openKeyspace(ctx, blue)
 		saved := putKeys(ctx, etcd, "saved/")
@@ -39,24 +39,24 @@ var _ = Describe("a keyspace", func() {
 
 		By("restoring it in place")
 		putKeys(ctx, etcd, "lost/")
-		_, before := keysOf(ctx, etcd, "")
+		_, before := readKeys(ctx, etcd, "")
 		here.restoreKeyspace(ctx, "blue", backup)
-		keys, after := keysOf(ctx, etcd, "")
+		keys, after := readKeys(ctx, etcd, "")
 		Expect(keys).To(Equal(saved))
 		Expect(after).To(BeNumerically(">", before), "the keyspace's revision decreased")
 
 		By("backing up its cluster and all objects")
 		putKeys(ctx, etcd, "last/")
-		all, _ := keysOf(ctx, etcd, "")
-		here.backup(ctx, "last-night")
-		here.untilComplete(ctx, "last-night")
+		all, _ := readKeys(ctx, etcd, "")
+		here.createBackup(ctx, "last-night")
+		here.awaitBackupComplete(ctx, "last-night")
 		objects := here.exportObjects(ctx, "blue", "blue-back")
 
 		By("deleting the cluster with its PVCs, and then the keyspace, which still takes its final backup")
-		_, err := env.kube(ctx, "", "-n", namespace, "delete", "--wait=false", "metastorecluster/here", "metastorekeyspace/blue", "metastorerestore/blue-back")
+		_, err := env.runKubectl(ctx, "", "-n", namespace, "delete", "--wait=false", "metastorecluster/here", "metastorekeyspace/blue", "metastorerestore/blue-back")
 		Expect(err).NotTo(HaveOccurred())
 		for _, o := range append(objects, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "data-here-0"}}) {
-			env.untilGone(ctx, o.DeepCopyObject().(client.Object))
+			env.awaitDeleted(ctx, o.DeepCopyObject().(client.Object))
 		}
 		last := &v1alpha1.MetaStoreBackupList{}
 		Expect(env.client.List(ctx, last, client.InNamespace(namespace), client.HasLabels{v1alpha1.LabelPurpose})).To(Succeed())
@@ -69,15 +69,15 @@ var _ = Describe("a keyspace", func() {
 			}
 			Expect(env.client.Create(ctx, o)).To(Succeed())
 		}
-		here.restore(ctx, "recovery", v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreNewCluster, ClusterName: "here", Source: fromBackup("last-night")})
+		here.createRestore(ctx, "recovery", v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreNewCluster, ClusterName: "here", Source: fromBackup("last-night")})
 
 		By("meanwhile, bootstrapping a keyspace in another cluster from the final backup")
 		green := there.createKeyspace(ctx, "green", v1alpha1.MetaStoreKeyspaceSpec{Bootstrap: &v1alpha1.KeyspaceBootstrap{Restore: "move"}})
-		there.untilReady(ctx)
-		there.restore(ctx, "move", v1alpha1.MetaStoreRestoreSpec{
+		there.awaitReady(ctx)
+		there.createRestore(ctx, "move", v1alpha1.MetaStoreRestoreSpec{
 			Mode: v1alpha1.RestoreKeyspace, KeyspaceName: "green", Source: fromBackup(last.Items[0].Name),
 		})
-		there.untilRestored(ctx, "move", v1alpha1.ConditionComplete)
+		there.awaitRestore(ctx, "move", v1alpha1.ConditionComplete)
 		moved := there.openKeyspace(ctx, green)
 		expectAllKeys(ctx, moved, all)
 
@@ -86,15 +86,15 @@ var _ = Describe("a keyspace", func() {
 		Expect(err).NotTo(HaveOccurred())
 		pod := there.pod(ctx, 0)
 		Expect(env.client.Delete(ctx, object)).To(Succeed())
-		env.untilGone(ctx, &pod)
+		env.awaitDeleted(ctx, &pod)
 		Expect(env.client.Create(ctx, &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "there"}, Spec: object.Spec})).To(Succeed())
 
 		By("using the existing clients with their old certificates")
-		repeated := here.untilRestored(ctx, "blue-back", v1alpha1.ConditionFailed)
+		repeated := here.awaitRestore(ctx, "blue-back", v1alpha1.ConditionFailed)
 		Expect(meta.FindStatusCondition(repeated.Status.Conditions, v1alpha1.ConditionFailed).Reason).To(Equal("CarriedOut"))
 		expectAllKeys(ctx, here.openKeyspace(ctx, blue), all)
 		expectAllKeys(ctx, etcd, all)
-		there.untilReady(ctx)
+		there.awaitReady(ctx)
 		expectAllKeys(ctx, moved, all)
 	}, NodeTimeout(2*readyTimeout))
 })
@@ -130,12 +130,12 @@ func expectAllKeys(ctx context.Context, etcd *clientv3.Client, want map[string]s
 		_, err := etcd.Get(ctx, "any")
 		return err
 	}).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
-	keys, _ := keysOf(ctx, etcd, "")
+	keys, _ := readKeys(ctx, etcd, "")
 	Expect(keys).To(Equal(want))
 }
 
 // withKeyspacesAndTLS enables keyspaces, and TLS as in config/samples/keyspace.yaml.
-func forTenants(c *v1alpha1.MetaStoreCluster) {
+func withKeyspacesAndTLS(c *v1alpha1.MetaStoreCluster) {
 	source := &v1alpha1.TLSSource{SelfSigned: &v1alpha1.SelfSigned{}}
 	c.Spec.Keyspaces = &v1alpha1.KeyspacesSpec{}
 	c.Spec.TLS = &v1alpha1.TLSSpec{
@@ -166,7 +166,7 @@ func (c *cluster) openKeyspace(ctx context.Context, k *v1alpha1.MetaStoreKeyspac
 	Expect(err).NotTo(HaveOccurred())
 	roots := x509.NewCertPool()
 	Expect(roots.AppendCertsFromPEM(secret.Data["ca.crt"])).To(BeTrue())
-	return clientOf(clientv3.Config{
+	return newClientFromConfig(clientv3.Config{
 		Endpoints: []string{string(secret.Data["endpoint"])},
 		TLS:       &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots, Certificates: []tls.Certificate{pair}},
 		DialOptions: dialWith(func(ctx context.Context, _ string) (net.Conn, error) {
@@ -183,12 +183,12 @@ func (c *cluster) backUpKeyspace(ctx context.Context, name string) string {
 		Spec: v1alpha1.MetaStoreBackupScheduleSpec{
 			Schedule: "@yearly",
 			Template: v1alpha1.BackupTemplate{Spec: v1alpha1.MetaStoreBackupSpec{
-				KeyspaceRef: &v1alpha1.KeyspaceRef{Name: name}, BackupSettings: v1alpha1.BackupSettings{Destination: toBackups("scheduled")},
+				KeyspaceRef: &v1alpha1.KeyspaceRef{Name: name}, BackupSettings: v1alpha1.BackupSettings{Destination: backupPVCDestination("scheduled")},
 			}},
 		},
 	}
 	Expect(env.client.Create(ctx, s)).To(Succeed())
-	_, err := env.kube(ctx, "", "-n", s.Namespace, "annotate", "metastorebackupschedule/"+name, v1alpha1.AnnotationBackupNow+"=once")
+	_, err := env.runKubectl(ctx, "", "-n", s.Namespace, "annotate", "metastorebackupschedule/"+name, v1alpha1.AnnotationBackupNow+"=once")
 	Expect(err).NotTo(HaveOccurred())
 	Eventually(func(g Gomega, ctx context.Context) {
 		g.Expect(env.client.Get(ctx, client.ObjectKeyFromObject(s), s)).To(Succeed())
@@ -200,10 +200,10 @@ func (c *cluster) backUpKeyspace(ctx context.Context, name string) string {
 // restoreKeyspace restores a keyspace from a backup and waits for completion.
 func (c *cluster) restoreKeyspace(ctx context.Context, name, backup string) {
 	GinkgoHelper()
-	c.restore(ctx, name+"-back", v1alpha1.MetaStoreRestoreSpec{
+	c.createRestore(ctx, name+"-back", v1alpha1.MetaStoreRestoreSpec{
 		Mode: v1alpha1.RestoreKeyspace, KeyspaceName: name, ConfirmKeyspaceName: name, Source: fromBackup(backup),
 	})
-	c.untilRestored(ctx, name+"-back", v1alpha1.ConditionComplete)
+	c.awaitRestore(ctx, name+"-back", v1alpha1.ConditionComplete)
 }
 
 func fromBackup(name string) *v1alpha1.RestoreSource {

@@ -28,8 +28,8 @@ var _ = Describe("a cluster of three members", func() {
 			)
 
 			BeforeAll(func(ctx context.Context) {
-				namespace = env.namespace(ctx)
-				c = createCluster(ctx, namespace, "store", engine, replicas, lossy, func(object *v1alpha1.MetaStoreCluster) {
+				namespace = env.createNamespace(ctx)
+				c = createCluster(ctx, namespace, "store", engine, replicas, withFaultTestSettings, func(object *v1alpha1.MetaStoreCluster) {
 					if engine == v1alpha1.EngineMemory {
 						object.Spec.DeletionPolicy = v1alpha1.DeletionDelete
 					}
@@ -38,7 +38,7 @@ var _ = Describe("a cluster of three members", func() {
 			JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
 			It("becomes ready after it was applied", func(ctx context.Context) {
-				object := c.untilReady(ctx)
+				object := c.awaitReady(ctx)
 				Expect(object.Status.ClusterID).NotTo(BeEmpty())
 				Expect(object.Status.Leader).To(HavePrefix("store-"))
 				for _, member := range object.Status.Members {
@@ -49,7 +49,7 @@ var _ = Describe("a cluster of three members", func() {
 
 			It("serves put, get, watch and leases through the client Service", func(ctx context.Context) {
 				etcd := c.serviceClient(ctx)
-				expectKeys(ctx, etcd, c.memberClient(ctx, 1))
+				expectPutGetTxn(ctx, etcd, c.memberClient(ctx, 1))
 				expectWatch(ctx, etcd)
 				expectLease(ctx, etcd)
 			}, NodeTimeout(time.Minute))
@@ -60,37 +60,37 @@ var _ = Describe("a cluster of three members", func() {
 					w.expectProgress(ctx, 20)
 					By("deleting pod " + c.podName(ordinal))
 					c.replacePod(ctx, ordinal)
-					c.untilReady(ctx)
+					c.awaitReady(ctx)
 				}
 				w.expectProgress(ctx, 20)
-				w.checkAll(ctx, c.serviceClient(ctx))
+				w.verifyWrites(ctx, c.serviceClient(ctx))
 				c.expectSameData(ctx, replicas)
 			}, NodeTimeout(10*time.Minute))
 
 			if engine == v1alpha1.EngineRocksDB {
 				It("replaces a corrupt member without affecting clients", func(ctx context.Context) {
-					env.needsNodes()
+					env.requireNodeAccess()
 					c.expectCorruptReplaced(ctx, 1, replicas)
 				}, NodeTimeout(readyTimeout))
 
 				It("accepts writes again after history has exhausted its quota", func(ctx context.Context) {
-					c.expectSpaceFreed(ctx, replicas)
+					c.expectSpaceReclaimed(ctx, replicas)
 				}, NodeTimeout(readyTimeout))
 
 				It("leaves only its volumes when it is deleted", func(ctx context.Context) {
 					c.remove(ctx)
-					Expect(c.claims(ctx)).To(HaveLen(replicas))
+					Expect(c.pvcNames(ctx)).To(HaveLen(replicas))
 				}, NodeTimeout(readyTimeout))
 				return
 			}
 
 			It("can be paused, hibernated and resumed with its data", func(ctx context.Context) {
-				c.expectSleepAndWake(ctx, replicas)
+				c.expectHibernateAndResume(ctx, replicas)
 			}, NodeTimeout(readyTimeout))
 
 			It("deletes its volumes when it is deleted, according to its deletion policy", func(ctx context.Context) {
 				c.remove(ctx)
-				Eventually(c.claims).WithContext(ctx).WithTimeout(readyTimeout).Should(BeEmpty())
+				Eventually(c.pvcNames).WithContext(ctx).WithTimeout(readyTimeout).Should(BeEmpty())
 			}, NodeTimeout(readyTimeout))
 		})
 	}
@@ -98,7 +98,7 @@ var _ = Describe("a cluster of three members", func() {
 
 // expectPutGetTxn writes through one client, reads through a client of another member, and runs a
 // transaction.
-func expectKeys(ctx context.Context, etcd, other *clientv3.Client) {
+func expectPutGetTxn(ctx context.Context, etcd, other *clientv3.Client) {
 	GinkgoHelper()
 	By("putting and getting")
 	binary := string([]byte{0, 1, 0xff, '\n'})
@@ -168,10 +168,10 @@ func expectLease(ctx context.Context, etcd *clientv3.Client) {
 
 	aliveCtx, stop := context.WithCancel(ctx)
 	defer stop()
-	answers, err := etcd.KeepAlive(aliveCtx, lease.ID)
+	responses, err := etcd.KeepAlive(aliveCtx, lease.ID)
 	Expect(err).NotTo(HaveOccurred())
 	go func() {
-		for range answers { // the client requires the channel to be drained
+		for range responses { // the client requires the channel to be drained
 		}
 	}()
 	Consistently(held).WithContext(ctx).WithTimeout(2 * ttlSeconds * time.Second).Should(BeEquivalentTo(1))

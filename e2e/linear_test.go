@@ -15,7 +15,7 @@ import (
 
 // keyLifetime is how long the clients of a history use one key. The linearizability check is exponential in
 // the length of a key's history.
-const keyLife = 500 * time.Millisecond
+const keyLifetime = 500 * time.Millisecond
 
 // operation is a request for a single key. If swap is set, it is a compare-and-swap that puts value if the
 // key holds expect.
@@ -27,12 +27,12 @@ type operation struct {
 // outcome is the result of an operation: the value read, or whether the swap succeeded. unknown is set for a
 // failed write.
 type outcome struct {
-	value         string
-	done, unknown bool
+	value            string
+	swapped, unknown bool
 }
 
 // registerModel models each key as a register. The state is the value, or "" if the key does not exist.
-var register = porcupine.Model{
+var registerModel = porcupine.Model{
 	Partition: func(history []porcupine.Operation) [][]porcupine.Operation {
 		byKey := map[string][]porcupine.Operation{}
 		for _, op := range history {
@@ -52,9 +52,9 @@ var register = porcupine.Model{
 		case in.write:
 			return true, in.value
 		case in.swap && value == in.expect:
-			return out.unknown || out.done, in.value
+			return out.unknown || out.swapped, in.value
 		case in.swap:
-			return out.unknown || !out.done, value
+			return out.unknown || !out.swapped, value
 		}
 		return out.value == value, value
 	},
@@ -62,7 +62,7 @@ var register = porcupine.Model{
 
 // history records the operations and outcomes of concurrent clients. It is checked at the end.
 type history struct {
-	began   time.Time
+	start   time.Time
 	stop    context.CancelFunc
 	running sync.WaitGroup
 	mu      sync.Mutex
@@ -72,30 +72,30 @@ type history struct {
 // startHistory runs a workload on each client, all on the same keys, until shutdown is called.
 func startHistory(clients ...*clientv3.Client) *history {
 	ctx, cancel := context.WithCancel(context.Background())
-	h := &history{began: time.Now(), stop: cancel}
+	h := &history{start: time.Now(), stop: cancel}
 	for i, etcd := range clients {
-		h.running.Go(func() { h.work(ctx, i, etcd) })
+		h.running.Go(func() { h.runWorkload(ctx, i, etcd) })
 	}
-	DeferCleanup(h.end)
+	DeferCleanup(h.shutdown)
 	return h
 }
 
-func (h *history) end() {
+func (h *history) shutdown() {
 	h.stop()
 	h.running.Wait()
 }
 
-func (h *history) work(ctx context.Context, client int, etcd *clientv3.Client) {
-	pace := time.NewTicker(5 * time.Millisecond)
-	defer pace.Stop()
+func (h *history) runWorkload(ctx context.Context, client int, etcd *clientv3.Client) {
+	ticker := time.NewTicker(5 * time.Millisecond)
+	defer ticker.Stop()
 	last := ""
 	for n := 0; ; n++ {
 		select {
 		case <-ctx.Done():
 			return
-		case <-pace.C:
+		case <-ticker.C:
 		}
-		in := operation{key: fmt.Sprintf("linear/%d", time.Since(h.began)/keyLife)}
+		in := operation{key: fmt.Sprintf("linear/%d", time.Since(h.start)/keyLifetime)}
 		value := fmt.Sprintf("%d-%d", client, n)
 		switch n % 4 {
 		case 0:
@@ -103,9 +103,9 @@ func (h *history) work(ctx context.Context, client int, etcd *clientv3.Client) {
 		case 2:
 			in.swap, in.value, in.expect = true, value, last
 		}
-		call := int64(time.Since(h.began))
-		out, err := ask(ctx, etcd, in)
-		end := int64(time.Since(h.began))
+		call := int64(time.Since(h.start))
+		out, err := execute(ctx, etcd, in)
+		end := int64(time.Since(h.start))
 		if err != nil {
 			if !in.write && !in.swap {
 				continue
@@ -122,7 +122,7 @@ func (h *history) work(ctx context.Context, client int, etcd *clientv3.Client) {
 	}
 }
 
-func ask(ctx context.Context, etcd *clientv3.Client, in operation) (outcome, error) {
+func execute(ctx context.Context, etcd *clientv3.Client, in operation) (outcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	switch {
@@ -130,15 +130,15 @@ func ask(ctx context.Context, etcd *clientv3.Client, in operation) (outcome, err
 		_, err := etcd.Put(ctx, in.key, in.value)
 		return outcome{}, err
 	case in.swap:
-		is := clientv3.Compare(clientv3.Value(in.key), "=", in.expect)
+		compare := clientv3.Compare(clientv3.Value(in.key), "=", in.expect)
 		if in.expect == "" {
-			is = clientv3.Compare(clientv3.Version(in.key), "=", 0)
+			compare = clientv3.Compare(clientv3.Version(in.key), "=", 0)
 		}
-		r, err := etcd.Txn(ctx).If(is).Then(clientv3.OpPut(in.key, in.value)).Commit()
+		r, err := etcd.Txn(ctx).If(compare).Then(clientv3.OpPut(in.key, in.value)).Commit()
 		if err != nil {
 			return outcome{}, err
 		}
-		return outcome{done: r.Succeeded}, nil
+		return outcome{swapped: r.Succeeded}, nil
 	}
 	r, err := etcd.Get(ctx, in.key)
 	if err != nil || len(r.Kvs) == 0 {
@@ -150,7 +150,7 @@ func ask(ctx context.Context, etcd *clientv3.Client, in operation) (outcome, err
 // expectLinearizable stops the clients and checks that the history is linearizable.
 func (h *history) expectLinearizable(scenario string) {
 	GinkgoHelper()
-	h.end()
+	h.shutdown()
 	unknown := 0
 	for _, c := range h.calls {
 		if c.Output.(outcome).unknown {
@@ -159,5 +159,5 @@ func (h *history) expectLinearizable(scenario string) {
 	}
 	AddReportEntry("linearizability", fmt.Sprintf("%s: %d calls, %d with an unknown outcome", scenario, len(h.calls), unknown))
 	Expect(len(h.calls)-unknown).To(BeNumerically(">", 1000), "the clients made too few requests")
-	Expect(porcupine.CheckOperationsTimeout(register, h.calls, time.Minute)).To(Equal(porcupine.Ok))
+	Expect(porcupine.CheckOperationsTimeout(registerModel, h.calls, time.Minute)).To(Equal(porcupine.Ok))
 }

@@ -20,7 +20,7 @@ import (
 const smallQuota = 32 << 20
 
 // withFaultTestSettings configures a cluster for fault tests: fast repairs and a small quota.
-func lossy(object *v1alpha1.MetaStoreCluster) {
+func withFaultTestSettings(object *v1alpha1.MetaStoreCluster) {
 	object.Spec.Repair = &v1alpha1.RepairSpec{GracePeriod: &metav1.Duration{Duration: 3 * time.Second}}
 	object.Spec.Server = &v1alpha1.ServerSpec{QuotaBackendBytes: resource.NewQuantity(smallQuota, resource.BinarySI)}
 }
@@ -31,19 +31,19 @@ func (c *cluster) expectCorruptReplaced(ctx context.Context, ordinal, replicas i
 	GinkgoHelper()
 	k := c.startChecker(ctx, "corrupt/", replicas)
 	before := c.memberIDs(ctx)
-	c.harm(ctx, ordinal, damage)
+	c.runInDataDir(ctx, ordinal, corruptWAL)
 	pod := c.pod(ctx, ordinal)
 	Expect(c.env.client.Delete(ctx, &pod)).To(Succeed())
-	c.untilReplaced(ctx, before, ordinal)
+	c.awaitReplaced(ctx, before, ordinal)
 	k.expectNoFailure("a corrupt member")
 	k.expectAllWatched(ctx)
-	k.end()
+	k.shutdown()
 	c.expectSameData(ctx, replicas)
 }
 
 // expectSpaceReclaimed exhausts the quota with the history of a single key. The cluster must accept writes
 // again without intervention, and keep its keys.
-func (c *cluster) expectSpaceFreed(ctx context.Context, replicas int) {
+func (c *cluster) expectSpaceReclaimed(ctx context.Context, replicas int) {
 	GinkgoHelper()
 	etcd, value := c.serviceClient(ctx), make([]byte, 1<<20)
 	_, err := etcd.Put(ctx, "space/kept", "yes")
@@ -58,7 +58,7 @@ func (c *cluster) expectSpaceFreed(ctx context.Context, replicas int) {
 		_, err := etcd.Put(ctx, "space/history", "short")
 		return err
 	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
-	object := c.untilReady(ctx)
+	object := c.awaitReady(ctx)
 	Expect(object.Status.Alarms).To(BeEmpty())
 	Expect(meta.IsStatusConditionTrue(object.Status.Conditions, v1alpha1.ConditionStorageHealthy)).To(BeTrue())
 	kept, err := etcd.Get(ctx, "space/kept")
@@ -81,7 +81,7 @@ func (c *cluster) memberIDs(ctx context.Context) map[string]string {
 
 // requireNodeAccess skips the spec unless the suite can stop nodes and run commands on them. It cannot on
 // kind, or on an existing cluster from KUBECONFIG.
-func (e *environment) needsNodes() {
+func (e *environment) requireNodeAccess() {
 	GinkgoHelper()
 	if e.nodeScript == "" {
 		Skip("needs access to the nodes (NODE_SH)")
@@ -89,12 +89,12 @@ func (e *environment) needsNodes() {
 }
 
 // corruptWAL is a shell command that overwrites WAL records before the newest ones.
-const damage = `for f in log/*.log; do dd if=/dev/zero of="$f" bs=512 seek=1 count=8 conv=notrunc status=none; done`
+const corruptWAL = `for f in log/*.log; do dd if=/dev/zero of="$f" bs=512 seek=1 count=8 conv=notrunc status=none; done`
 
 // runInDataDir runs a shell command in a member's data directory on its node, to simulate a disk fault or
 // human error.
-func (c *cluster) harm(ctx context.Context, ordinal int, command string) {
+func (c *cluster) runInDataDir(ctx context.Context, ordinal int, command string) {
 	GinkgoHelper()
-	folder := c.env.folderOf(ctx, c.key.Namespace, "data-"+c.podName(ordinal))
-	c.env.onNode(ctx, c.pod(ctx, ordinal).Spec.NodeName, "cd "+folder+"/data; "+command)
+	dir := c.env.volumePath(ctx, c.key.Namespace, "data-"+c.podName(ordinal))
+	c.env.runOnNode(ctx, c.pod(ctx, ordinal).Spec.NodeName, "cd "+dir+"/data; "+command)
 }

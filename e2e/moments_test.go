@@ -21,15 +21,15 @@ import (
 
 const (
 	// timelineDuration is the minimum time for which keys are written.
-	diaryLength = 2 * time.Minute
-	diaryPrefix = "diary/"
+	timelineDuration = 2 * time.Minute
+	timelinePrefix   = "diary/"
 	// targetTimeSlack is how long before the target time a put must be acknowledged to be certainly included.
-	momentSlack = 2 * time.Second
+	targetTimeSlack = 2 * time.Second
 )
 
-var _ = Describe("Point-in-time recovery", longest, func() {
+var _ = Describe("Point-in-time recovery", longRunning, func() {
 	var namespace string
-	BeforeEach(func(ctx context.Context) { namespace = env.namespace(ctx) })
+	BeforeEach(func(ctx context.Context) { namespace = env.createNamespace(ctx) })
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
 	It("restores exactly the keys at the target, after crashes and leader changes", func(ctx context.Context) {
@@ -39,39 +39,39 @@ var _ = Describe("Point-in-time recovery", longest, func() {
 				Mode: v1alpha1.TLSRequired, Source: &v1alpha1.TLSSource{SelfSigned: &v1alpha1.SelfSigned{}}, ClientCertificates: v1alpha1.ClientCertificatesRequired,
 			}}
 		})
-		c.untilReady(ctx)
+		c.awaitReady(ctx)
 		Expect(env.client.Create(ctx, &v1alpha1.MetaStoreBackupSchedule{
 			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "always"},
 			Spec: v1alpha1.MetaStoreBackupScheduleSpec{
 				Schedule: "@yearly", Changes: &v1alpha1.ChangesSpec{EverySeconds: ptr.To(int32(2))},
 				Template: v1alpha1.BackupTemplate{Spec: v1alpha1.MetaStoreBackupSpec{
-					ClusterRef: v1alpha1.ClusterRef{Name: c.key.Name}, BackupSettings: v1alpha1.BackupSettings{Destination: toBackups("moments")},
+					ClusterRef: v1alpha1.ClusterRef{Name: c.key.Name}, BackupSettings: v1alpha1.BackupSettings{Destination: backupPVCDestination("moments")},
 				}},
 			},
 		})).To(Succeed())
-		c.untilChangesCurrent(ctx)
+		c.awaitChangesCurrent(ctx)
 		_, config := c.clientSecret(ctx, c.key.Name+"-client-tls")
-		d := startDiary(c.withTLS(3, config))
+		d := startTimeline(c.clientWithTLS(3, config))
 
 		By("killing the leader, restarting the next one gracefully, and killing the archiver")
-		d.untilOld(ctx, diaryLength/6)
+		d.awaitElapsed(ctx, timelineDuration/6)
 		c.kill(ctx, c.leader(ctx))
-		d.untilOld(ctx, diaryLength*2/5)
-		c.untilReady(ctx)
+		d.awaitElapsed(ctx, timelineDuration*2/5)
+		c.awaitReady(ctx)
 		c.replacePod(ctx, c.leader(ctx))
-		d.untilOld(ctx, diaryLength*2/3)
+		d.awaitElapsed(ctx, timelineDuration*2/3)
 		c.killArchiver(ctx)
-		d.untilOld(ctx, max(diaryLength, time.Since(d.began)+10*time.Second))
-		d.end()
-		c.untilReady(ctx)
+		d.awaitElapsed(ctx, max(timelineDuration, time.Since(d.startTime)+10*time.Second))
+		d.shutdown()
+		c.awaitReady(ctx)
 
 		By("restoring four random times into new keyspaces, and a random revision into a new cluster")
 		random := rand.New(rand.NewPCG(uint64(GinkgoRandomSeed()), 0))
 		source := &v1alpha1.RestoreSource{ScheduleRef: &v1alpha1.ScheduleRef{Name: "always"}}
 		times := map[string]time.Time{}
 		for i := range 4 { // one from each quarter
-			name, quarter := fmt.Sprint("moment-", i), d.ended.Sub(d.began)/4
-			times[name] = d.began.Add(time.Duration(i)*quarter + time.Duration(random.Int64N(int64(quarter))))
+			name, quarter := fmt.Sprint("moment-", i), d.endTime.Sub(d.startTime)/4
+			times[name] = d.startTime.Add(time.Duration(i)*quarter + time.Duration(random.Int64N(int64(quarter))))
 			c.restoreNewKeyspace(ctx, name, source, times[name])
 		}
 		acknowledged := d.acknowledged()
@@ -79,34 +79,34 @@ var _ = Describe("Point-in-time recovery", longest, func() {
 		earlier := createCluster(ctx, namespace, "earlier", v1alpha1.EngineMemory, 1, func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Bootstrap = &v1alpha1.BootstrapSpec{Restore: "earlier"}
 		})
-		c.restore(ctx, "earlier", v1alpha1.MetaStoreRestoreSpec{
+		c.createRestore(ctx, "earlier", v1alpha1.MetaStoreRestoreSpec{
 			Mode: v1alpha1.RestoreNewCluster, ClusterName: "earlier", Source: source, Until: &v1alpha1.RestoreUntil{Revision: &revision},
 		})
-		c.restoreNewKeyspace(ctx, "too-early", source, d.began.Add(-time.Hour))
+		c.restoreNewKeyspace(ctx, "too-early", source, d.startTime.Add(-time.Hour))
 
 		for name, asked := range times {
-			moment := c.untilRestored(ctx, name, v1alpha1.ConditionComplete).Status.RestoredUntil
-			Expect(moment).NotTo(BeNil())
-			Expect(asked.Sub(moment.Time.Time)).To(And(BeNumerically(">=", 0), BeNumerically("<=", 30*time.Second)), "%s was restored to %s", name, moment.Time)
-			keys, _ := keysOf(ctx, c.keyspaceClient(ctx, name), diaryPrefix)
-			d.expectRevision(keys, moment.Revision)
-			d.expectTime(keys, moment.Time.Time)
+			restoredPoint := c.awaitRestore(ctx, name, v1alpha1.ConditionComplete).Status.RestoredUntil
+			Expect(restoredPoint).NotTo(BeNil())
+			Expect(asked.Sub(restoredPoint.Time.Time)).To(And(BeNumerically(">=", 0), BeNumerically("<=", 30*time.Second)), "%s was restored to %s", name, restoredPoint.Time)
+			keys, _ := readKeys(ctx, c.keyspaceClient(ctx, name), timelinePrefix)
+			d.expectRevision(keys, restoredPoint.Revision)
+			d.expectTime(keys, restoredPoint.Time.Time)
 		}
-		Expect(c.untilRestored(ctx, "earlier", v1alpha1.ConditionComplete).Status.RestoredUntil).To(HaveValue(HaveField("Revision", revision)))
-		earlier.untilReady(ctx)
-		keys, _ := keysOf(ctx, earlier.serviceClient(ctx), diaryPrefix)
+		Expect(c.awaitRestore(ctx, "earlier", v1alpha1.ConditionComplete).Status.RestoredUntil).To(HaveValue(HaveField("Revision", revision)))
+		earlier.awaitReady(ctx)
+		keys, _ := readKeys(ctx, earlier.serviceClient(ctx), timelinePrefix)
 		d.expectRevision(keys, revision)
-		refused := c.untilRestored(ctx, "too-early", v1alpha1.ConditionFailed)
+		refused := c.awaitRestore(ctx, "too-early", v1alpha1.ConditionFailed)
 		Expect(meta.FindStatusCondition(refused.Status.Conditions, v1alpha1.ConditionFailed).Reason).To(Equal("MomentUnreachable"))
 
-		changes := c.untilChangesCurrent(ctx)
+		changes := c.awaitChangesCurrent(ctx)
 		Expect(changes.Gaps).To(BeZero())
-		Expect(changes.From.Time).To(BeTemporally("<=", d.began.Add(time.Second)))
+		Expect(changes.From.Time).To(BeTemporally("<=", d.startTime.Add(time.Second)))
 	}, NodeTimeout(3*readyTimeout))
 })
 
 // awaitChangesCurrent waits until the change archive of the schedule "always" is current.
-func (c *cluster) untilChangesCurrent(ctx context.Context) *v1alpha1.ChangesStatus {
+func (c *cluster) awaitChangesCurrent(ctx context.Context) *v1alpha1.ChangesStatus {
 	GinkgoHelper()
 	s := &v1alpha1.MetaStoreBackupSchedule{}
 	Eventually(func(g Gomega, ctx context.Context) {
@@ -141,7 +141,7 @@ func (c *cluster) restoreNewKeyspace(ctx context.Context, name string, source *v
 			ClusterRef: v1alpha1.KeyspaceClusterRef{Name: c.key.Name}, Bootstrap: &v1alpha1.KeyspaceBootstrap{Restore: name},
 		},
 	})).To(Succeed())
-	c.restore(ctx, name, v1alpha1.MetaStoreRestoreSpec{
+	c.createRestore(ctx, name, v1alpha1.MetaStoreRestoreSpec{
 		Mode: v1alpha1.RestoreKeyspace, KeyspaceName: name, SourceKeyspace: "default", Source: source,
 		Until: &v1alpha1.RestoreUntil{Time: at.In(time.FixedZone("", 90*60)).Format(time.RFC3339Nano)},
 	})
@@ -157,7 +157,7 @@ func (c *cluster) keyspaceClient(ctx context.Context, name string) *clientv3.Cli
 		g.Expect(meta.IsStatusConditionTrue(k.Status.Conditions, v1alpha1.ConditionReady)).To(BeTrue(), "%+v", k.Status.Conditions)
 	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
 	secret, config := c.clientSecret(ctx, k.Status.SecretName)
-	return clientOf(clientv3.Config{
+	return newClientFromConfig(clientv3.Config{
 		Endpoints: []string{string(secret.Data["endpoint"])}, TLS: config,
 		DialOptions: dialWith(func(ctx context.Context, _ string) (net.Conn, error) {
 			return c.dialPod(ctx, net.JoinHostPort(c.podName(0), fmt.Sprint(clientPort)))
@@ -166,63 +166,63 @@ func (c *cluster) keyspaceClient(ctx context.Context, name string) *clientv3.Cli
 }
 
 // timeline puts one key per second and records the time of each put.
-type diary struct {
-	began, ended time.Time
-	stop         context.CancelFunc
-	done         chan struct{}
+type timeline struct {
+	startTime, endTime time.Time
+	stop               context.CancelFunc
+	done               chan struct{}
 	// entries is owned by the writing goroutine until done is closed.
-	entries []diaryEntry
+	entries []timelineEntry
 }
 
 // timelineEntry is one put. If the put failed, revision is 0, and it may or may not have been applied.
-type diaryEntry struct {
-	key          string
-	began, ended time.Time
-	revision     int64
+type timelineEntry struct {
+	key                string
+	startTime, endTime time.Time
+	revision           int64
 }
 
-func startDiary(etcd *clientv3.Client) *diary {
+func startTimeline(etcd *clientv3.Client) *timeline {
 	ctx, cancel := context.WithCancel(context.Background())
-	d := &diary{began: time.Now(), stop: cancel, done: make(chan struct{})}
+	d := &timeline{startTime: time.Now(), stop: cancel, done: make(chan struct{})}
 	go d.run(ctx, etcd)
-	DeferCleanup(d.end)
+	DeferCleanup(d.shutdown)
 	return d
 }
 
-func (d *diary) run(ctx context.Context, etcd *clientv3.Client) {
+func (d *timeline) run(ctx context.Context, etcd *clientv3.Client) {
 	defer close(d.done)
-	pace := time.NewTicker(time.Second)
-	defer pace.Stop()
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
 	for ctx.Err() == nil {
-		e := diaryEntry{key: fmt.Sprintf("%s%04d", diaryPrefix, len(d.entries)), began: time.Now()}
+		e := timelineEntry{key: fmt.Sprintf("%s%04d", timelinePrefix, len(d.entries)), startTime: time.Now()}
 		putCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 		if r, err := etcd.Put(putCtx, e.key, e.key); err == nil {
-			e.ended, e.revision = time.Now(), r.Header.Revision
+			e.endTime, e.revision = time.Now(), r.Header.Revision
 		}
 		cancel()
 		d.entries = append(d.entries, e)
 		select {
 		case <-ctx.Done():
-		case <-pace.C:
+		case <-ticker.C:
 		}
 	}
 }
 
 // awaitElapsed waits until the timeline has run for the given duration.
-func (d *diary) untilOld(ctx context.Context, age time.Duration) {
+func (d *timeline) awaitElapsed(ctx context.Context, age time.Duration) {
 	select {
 	case <-ctx.Done():
-	case <-time.After(time.Until(d.began.Add(age))):
+	case <-time.After(time.Until(d.startTime.Add(age))):
 	}
 }
 
-func (d *diary) end() {
+func (d *timeline) shutdown() {
 	d.stop()
 	<-d.done
-	d.ended = time.Now()
+	d.endTime = time.Now()
 }
 
-func (d *diary) acknowledged() (out []diaryEntry) {
+func (d *timeline) acknowledged() (out []timelineEntry) {
 	GinkgoHelper()
 	for _, e := range d.entries {
 		if e.revision > 0 {
@@ -235,7 +235,7 @@ func (d *diary) acknowledged() (out []diaryEntry) {
 
 // expectRevision expects every acknowledged key up to a revision, and no later one. Each put adds one key and
 // one revision to the initially empty store, so the key count also covers failed puts.
-func (d *diary) expectRevision(keys map[string]string, revision int64) {
+func (d *timeline) expectRevision(keys map[string]string, revision int64) {
 	GinkgoHelper()
 	for _, e := range d.acknowledged() {
 		Expect(keys[e.key] == e.key).To(Equal(e.revision <= revision), "%s has revision %d, and %d was restored", e.key, e.revision, revision)
@@ -245,14 +245,14 @@ func (d *diary) expectRevision(keys map[string]string, revision int64) {
 
 // expectTime expects the keys that were acknowledged well before the target time, and none whose put started
 // after it.
-func (d *diary) expectTime(keys map[string]string, moment time.Time) {
+func (d *timeline) expectTime(keys map[string]string, targetTime time.Time) {
 	GinkgoHelper()
 	for _, e := range d.entries {
 		switch {
-		case e.began.After(moment):
-			Expect(keys).NotTo(HaveKey(e.key), "the put started %s after the target time", e.began.Sub(moment))
-		case e.revision > 0 && moment.Sub(e.ended) > momentSlack:
-			Expect(keys).To(HaveKey(e.key), "the put was acknowledged %s before the target time", moment.Sub(e.ended))
+		case e.startTime.After(targetTime):
+			Expect(keys).NotTo(HaveKey(e.key), "the put started %s after the target time", e.startTime.Sub(targetTime))
+		case e.revision > 0 && targetTime.Sub(e.endTime) > targetTimeSlack:
+			Expect(keys).To(HaveKey(e.key), "the put was acknowledged %s before the target time", targetTime.Sub(e.endTime))
 		}
 	}
 }

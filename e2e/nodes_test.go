@@ -15,7 +15,7 @@ import (
 
 // outageKey is the label on the three nodes that run the members of these specs. It is also the taint on the
 // node that is stopped, drained and deleted.
-const outages = "e2e.metastore.io/outages"
+const outageKey = "e2e.metastore.io/outages"
 
 // These clusters lose one of their three nodes. The taint keeps the pods of other specs off that node, so
 // these specs can run in parallel with them.
@@ -27,18 +27,18 @@ var _ = Describe("clusters with a node outage", Ordered, func() {
 	)
 	onThreeNodes := func(object *v1alpha1.MetaStoreCluster) {
 		object.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{Spec: &v1alpha1.PodSpecOverlay{
-			NodeSelector: map[string]string{outages: ""},
-			Tolerations:  []corev1.Toleration{{Key: outages, Operator: corev1.TolerationOpExists}},
+			NodeSelector: map[string]string{outageKey: ""},
+			Tolerations:  []corev1.Toleration{{Key: outageKey, Operator: corev1.TolerationOpExists}},
 		}}
 	}
 
 	BeforeAll(func(ctx context.Context) {
-		env.needsNodes()
-		namespace, node = env.namespace(ctx), env.nodeSetAside(ctx)
-		c = createCluster(ctx, namespace, "lossy", v1alpha1.EngineRocksDB, replicas, lossy, onThreeNodes)
-		inMemory = createCluster(ctx, namespace, "memory", v1alpha1.EngineMemory, replicas, lossy, onThreeNodes)
-		c.untilReady(ctx)
-		inMemory.untilReady(ctx)
+		env.requireNodeAccess()
+		namespace, node = env.createNamespace(ctx), env.outageNode(ctx)
+		c = createCluster(ctx, namespace, "lossy", v1alpha1.EngineRocksDB, replicas, withFaultTestSettings, onThreeNodes)
+		inMemory = createCluster(ctx, namespace, "memory", v1alpha1.EngineMemory, replicas, withFaultTestSettings, onThreeNodes)
+		c.awaitReady(ctx)
+		inMemory.awaitReady(ctx)
 	}, NodeTimeout(readyTimeout))
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
@@ -64,8 +64,8 @@ var _ = Describe("clusters with a node outage", Ordered, func() {
 		env.power(ctx, "start", node)
 		Eventually(env.nodeReady).WithContext(ctx).WithArguments(node).WithTimeout(nodeTimeout).Should(BeTrue())
 		for i, one := range both {
-			one.untilReady(ctx)
-			writers[i].checkAll(ctx, one.serviceClient(ctx))
+			one.awaitReady(ctx)
+			writers[i].verifyWrites(ctx, one.serviceClient(ctx))
 			one.expectSameData(ctx, replicas)
 		}
 		object, err := inMemory.get(ctx)
@@ -79,19 +79,19 @@ var _ = Describe("clusters with a node outage", Ordered, func() {
 		ids := c.memberIDs(ctx)
 		c.memberOn(ctx, node) // fails if the node has no member
 		DeferCleanup(func(ctx context.Context) {
-			_, err := env.kube(ctx, "", "uncordon", node)
+			_, err := env.runKubectl(ctx, "", "uncordon", node)
 			Expect(err).NotTo(HaveOccurred())
 		})
-		_, err := env.kube(ctx, "", "drain", node, "--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout=180s")
+		_, err := env.runKubectl(ctx, "", "drain", node, "--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout=180s")
 		Expect(err).NotTo(HaveOccurred())
 		k.expectRequests(ctx, 200)
-		_, err = env.kube(ctx, "", "uncordon", node)
+		_, err = env.runKubectl(ctx, "", "uncordon", node)
 		Expect(err).NotTo(HaveOccurred())
-		c.untilReady(ctx)
+		c.awaitReady(ctx)
 		Expect(c.memberIDs(ctx)).To(Equal(ids), "a drain must not replace a member")
 		k.expectNoFailure("a node drained")
 		k.expectAllWatched(ctx)
-		k.end()
+		k.shutdown()
 	}, NodeTimeout(2*readyTimeout))
 
 	It("replace the member of a permanently lost node", func(ctx context.Context) {
@@ -105,23 +105,23 @@ var _ = Describe("clusters with a node outage", Ordered, func() {
 		})
 		By("deleting the Node object to declare the loss permanent")
 		Expect(env.client.Delete(ctx, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}})).To(Succeed())
-		c.untilReplaced(ctx, before, ordinal)
+		c.awaitReplaced(ctx, before, ordinal)
 		Expect(c.pod(ctx, ordinal).Spec.NodeName).NotTo(Equal(node))
 		w.expectProgress(ctx, 20)
-		w.checkAll(ctx, c.memberClient(ctx, ordinal))
+		w.verifyWrites(ctx, c.memberClient(ctx, ordinal))
 		c.expectSameData(ctx, replicas)
 	}, NodeTimeout(2*readyTimeout))
 })
 
 // reserveOutageNode taints a node before any spec runs. It does nothing with fewer than four nodes, because
 // the other specs need three.
-func (e *environment) setAside(ctx context.Context) {
+func (e *environment) reserveOutageNode(ctx context.Context) {
 	GinkgoHelper()
 	var nodes corev1.NodeList
 	Expect(e.client.List(ctx, &nodes)).To(Succeed())
 	var workers []string
 	for _, n := range nodes.Items {
-		if !slices.ContainsFunc(n.Spec.Taints, func(t corev1.Taint) bool { return t.Key != outages }) {
+		if !slices.ContainsFunc(n.Spec.Taints, func(t corev1.Taint) bool { return t.Key != outageKey }) {
 			workers = append(workers, n.Name)
 		}
 	}
@@ -130,19 +130,19 @@ func (e *environment) setAside(ctx context.Context) {
 	}
 	slices.Sort(workers)
 	last := workers[len(workers)-3:]
-	_, err := e.kube(ctx, "", "label", "--overwrite", "nodes", last[0], last[1], last[2], outages+"=")
+	_, err := e.runKubectl(ctx, "", "label", "--overwrite", "nodes", last[0], last[1], last[2], outageKey+"=")
 	Expect(err).NotTo(HaveOccurred())
-	_, err = e.kube(ctx, "", "taint", "--overwrite", "nodes", last[2], outages+"=:NoExecute")
+	_, err = e.runKubectl(ctx, "", "taint", "--overwrite", "nodes", last[2], outageKey+"=:NoExecute")
 	Expect(err).NotTo(HaveOccurred())
 }
 
 // outageNode returns the name of the node that reserveOutageNode tainted.
-func (e *environment) nodeSetAside(ctx context.Context) string {
+func (e *environment) outageNode(ctx context.Context) string {
 	GinkgoHelper()
 	var nodes corev1.NodeList
 	Expect(e.client.List(ctx, &nodes)).To(Succeed())
 	for _, n := range nodes.Items {
-		if slices.ContainsFunc(n.Spec.Taints, func(t corev1.Taint) bool { return t.Key == outages }) {
+		if slices.ContainsFunc(n.Spec.Taints, func(t corev1.Taint) bool { return t.Key == outageKey }) {
 			return n.Name
 		}
 	}

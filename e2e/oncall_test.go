@@ -19,7 +19,7 @@ import (
 
 // These specs break the cluster by any means. The on-call engineer has only `kubectl metastore`, and follows
 // the advice of its status command.
-var _ = Describe("With only the plugin, an on-call engineer", Ordered, longest, func() {
+var _ = Describe("With only the plugin, an on-call engineer", Ordered, longRunning, func() {
 	const replicas = 3
 	var (
 		namespace string
@@ -27,40 +27,40 @@ var _ = Describe("With only the plugin, an on-call engineer", Ordered, longest, 
 		t         *terminal
 	)
 	// corrupt corrupts the WAL of the given members and deletes their pods.
-	lose := func(ctx context.Context, ordinals ...int) {
+	corrupt := func(ctx context.Context, ordinals ...int) {
 		GinkgoHelper()
 		for _, ordinal := range ordinals {
-			c.harm(ctx, ordinal, damage)
+			c.runInDataDir(ctx, ordinal, corruptWAL)
 		}
 		for _, ordinal := range ordinals {
 			Expect(env.client.Delete(ctx, new(c.pod(ctx, ordinal)), client.GracePeriodSeconds(0))).To(Succeed())
 		}
 	}
-	expectWhole := func(ctx context.Context) {
+	expectHealthy := func(ctx context.Context) {
 		GinkgoHelper()
-		t.untilStatus(ctx, `State +Ready, 3 of 3 members`, `Next step +No action is needed`)
+		t.awaitStatus(ctx, `State +Ready, 3 of 3 members`, `Next step +No action is needed`)
 		Expect(t.run(ctx, "kubectl metastore ctl -- get kept --print-value-only")).To(Equal("yes\n"))
 		t.run(ctx, "kubectl metastore ctl -- put written again")
 	}
 
 	BeforeAll(func(ctx context.Context) {
-		env.needsNodes()
-		namespace = env.namespace(ctx)
-		c = createCluster(ctx, namespace, "fragile", v1alpha1.EngineRocksDB, replicas, lossy, func(object *v1alpha1.MetaStoreCluster) {
+		env.requireNodeAccess()
+		namespace = env.createNamespace(ctx)
+		c = createCluster(ctx, namespace, "fragile", v1alpha1.EngineRocksDB, replicas, withFaultTestSettings, func(object *v1alpha1.MetaStoreCluster) {
 			object.Spec.Repair.Mode = v1alpha1.RepairManual
 			// Volumes are bound to their nodes here, and a restore needs the backups on the first member's node.
-			object.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{Spec: &v1alpha1.PodSpecOverlay{NodeSelector: map[string]string{corev1.LabelHostname: env.someNode(ctx)}}}
+			object.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{Spec: &v1alpha1.PodSpecOverlay{NodeSelector: map[string]string{corev1.LabelHostname: env.schedulableNode(ctx)}}}
 		})
 		t = openTerminal(ctx, namespace)
-		c.untilReady(ctx)
+		c.awaitReady(ctx)
 		putKeys(ctx, c.serviceClient(ctx), "some/") // so that the WAL has records to corrupt
 		t.run(ctx, "kubectl metastore ctl -- put kept yes")
 	}, NodeTimeout(readyTimeout))
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
 	It("takes the first backup", func(ctx context.Context) {
-		t.cure(ctx, "backup", "the cluster has no backup")
-		expectWhole(ctx)
+		t.followAdvice(ctx, "backup", "the cluster has no backup")
+		expectHealthy(ctx)
 	}, NodeTimeout(2*readyTimeout))
 
 	It("removes a member that was added by mistake", func(ctx context.Context) {
@@ -68,42 +68,42 @@ var _ = Describe("With only the plugin, an on-call engineer", Ordered, longest, 
 			_, err := c.serviceClient(ctx).MemberAddAsLearner(ctx, []string{"http://127.0.0.1:1"})
 			return err
 		}).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
-		t.cure(ctx, "ctl .* member remove", "a member that does not belong to any of its pods")
-		expectWhole(ctx)
+		t.followAdvice(ctx, "ctl .* member remove", "a member that does not belong to any of its pods")
+		expectHealthy(ctx)
 	}, NodeTimeout(2*readyTimeout))
 
 	It("replaces a corrupt member", func(ctx context.Context) {
-		lose(ctx, 1)
-		t.cure(ctx, "ctl .* member remove", "member 1 found its data to be corrupt")
-		expectWhole(ctx)
+		corrupt(ctx, 1)
+		t.followAdvice(ctx, "ctl .* member remove", "member 1 found its data to be corrupt")
+		expectHealthy(ctx)
 	}, NodeTimeout(2*readyTimeout))
 
 	It("raises the quota of a full cluster", func(ctx context.Context) {
-		fill(ctx, c.serviceClient(ctx), smallQuota)
-		t.cure(ctx, "grow", "no space can be reclaimed")
-		expectWhole(ctx)
+		fillQuota(ctx, c.serviceClient(ctx), smallQuota)
+		t.followAdvice(ctx, "grow", "no space can be reclaimed")
+		expectHealthy(ctx)
 	}, NodeTimeout(2*readyTimeout))
 
 	It("recovers a lost quorum", func(ctx context.Context) {
 		for _, ordinal := range []int{0, 2} {
-			c.harm(ctx, ordinal, wipe)
+			c.runInDataDir(ctx, ordinal, wipeDataDir)
 			Expect(env.client.Delete(ctx, new(c.pod(ctx, ordinal)), client.GracePeriodSeconds(0))).To(Succeed())
 		}
-		t.cure(ctx, "recover", "2 of 3 members have lost their data")
-		expectWhole(ctx)
+		t.followAdvice(ctx, "recover", "2 of 3 members have lost their data")
+		expectHealthy(ctx)
 	}, NodeTimeout(2*readyTimeout))
 
 	It("restores a cluster whose members have all lost their data", func(ctx context.Context) {
 		putKeys(ctx, c.serviceClient(ctx), "later/")
-		lose(ctx, 0, 1, 2)
-		t.cure(ctx, "restore", "3 of 3 members are lost")
-		expectWhole(ctx)
+		corrupt(ctx, 0, 1, 2)
+		t.followAdvice(ctx, "restore", "3 of 3 members are lost")
+		expectHealthy(ctx)
 		Expect(t.run(ctx, "kubectl metastore ctl -- get later/ --prefix")).To(BeEmpty())
 	}, NodeTimeout(2*readyTimeout))
 })
 
 // fillQuota puts distinct keys until the quota is exceeded.
-func fill(ctx context.Context, etcd *clientv3.Client, quotaBytes int) {
+func fillQuota(ctx context.Context, etcd *clientv3.Client, quotaBytes int) {
 	GinkgoHelper()
 	value := make([]byte, 256<<10)
 	for n := 0; ; n++ {
@@ -117,7 +117,7 @@ func fill(ctx context.Context, etcd *clientv3.Client, quotaBytes int) {
 }
 
 // awaitStatus waits until the output of the status command matches all patterns, and returns it.
-func (t *terminal) untilStatus(ctx context.Context, patterns ...string) (status string) {
+func (t *terminal) awaitStatus(ctx context.Context, patterns ...string) (status string) {
 	GinkgoHelper()
 	Eventually(func(g Gomega, ctx context.Context) {
 		var err error
@@ -134,9 +134,9 @@ func (t *terminal) untilStatus(ctx context.Context, patterns ...string) (status 
 // followAdvice waits until the status names the given cause and recommends a plugin command that starts with
 // the pattern command. It runs that command as printed, and answers a confirmation prompt with the cluster's
 // name.
-func (t *terminal) cure(ctx context.Context, command, cause string) {
+func (t *terminal) followAdvice(ctx context.Context, command, cause string) {
 	GinkgoHelper()
 	step := `(?m)^ +(kubectl metastore ` + command + ` .*)$`
-	status := t.untilStatus(ctx, `Cause .*`+regexp.QuoteMeta(cause), step)
+	status := t.awaitStatus(ctx, `Cause .*`+regexp.QuoteMeta(cause), step)
 	t.run(ctx, regexp.MustCompile(step).FindStringSubmatch(status)[1]+" <<<"+strings.Fields(status)[1])
 }

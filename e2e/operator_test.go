@@ -25,9 +25,9 @@ var _ = Describe("the operator", Ordered, Serial, func() {
 	)
 
 	BeforeAll(func(ctx context.Context) {
-		namespace = env.namespace(ctx)
-		c = createCluster(ctx, namespace, "kept", v1alpha1.EngineRocksDB, replicas, lossy)
-		c.untilReady(ctx)
+		namespace = env.createNamespace(ctx)
+		c = createCluster(ctx, namespace, "kept", v1alpha1.EngineRocksDB, replicas, withFaultTestSettings)
+		c.awaitReady(ctx)
 	}, NodeTimeout(readyTimeout))
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
@@ -41,42 +41,42 @@ var _ = Describe("the operator", Ordered, Serial, func() {
 		leader := c.leader(ctx)
 		pod := c.pod(ctx, leader)
 		By("deleting the leader " + pod.Name + " with its volume")
-		claim := &corev1.PersistentVolumeClaim{}
-		Expect(env.client.Get(ctx, client.ObjectKey{Namespace: namespace, Name: "data-" + pod.Name}, claim)).To(Succeed())
-		Expect(env.client.Delete(ctx, claim)).To(Succeed())
+		pvc := &corev1.PersistentVolumeClaim{}
+		Expect(env.client.Get(ctx, client.ObjectKey{Namespace: namespace, Name: "data-" + pod.Name}, pvc)).To(Succeed())
+		Expect(env.client.Delete(ctx, pvc)).To(Succeed())
 		Expect(env.client.Delete(ctx, &pod, client.GracePeriodSeconds(0))).To(Succeed())
 		w.expectProgress(ctx, 50)
 
 		env.scaleOperator(ctx, 1)
-		c.untilReplaced(ctx, before, leader)
+		c.awaitReplaced(ctx, before, leader)
 		w.expectProgress(ctx, 20)
-		w.checkAll(ctx, c.memberClient(ctx, leader))
+		w.verifyWrites(ctx, c.memberClient(ctx, leader))
 		c.expectSameData(ctx, replicas)
 	}, NodeTimeout(2*readyTimeout))
 
 	It("fails over when the leading one of two replicas is killed", func(ctx context.Context) {
 		env.scaleOperator(ctx, 2)
 		DeferCleanup(func(ctx context.Context) { env.scaleOperator(ctx, env.operatorReplicas) })
-		holder := env.holder(ctx)
+		holder := env.leaderPod(ctx)
 		By("killing " + holder)
 		pod := &corev1.Pod{}
 		pod.Namespace, pod.Name = env.operator.Namespace, holder
 		Expect(env.client.Delete(ctx, pod, client.GracePeriodSeconds(0))).To(Succeed())
-		old := c.uids(ctx)
+		old := c.podUIDs(ctx)
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.Server.SnapshotCount = ptr.To(int64(20000)) })
-		c.untilReady(ctx)
-		for name, uid := range c.uids(ctx) {
+		c.awaitReady(ctx)
+		for name, uid := range c.podUIDs(ctx) {
 			Expect(uid).NotTo(Equal(old[name]), "pod %s was not restarted", name)
 		}
-		Expect(env.holder(ctx)).NotTo(Equal(holder))
+		Expect(env.leaderPod(ctx)).NotTo(Equal(holder))
 	}, NodeTimeout(2*readyTimeout))
 
 	It("is upgraded without restarting a member", func(ctx context.Context) {
 		By("using the operator's default image")
-		pods := c.uids(ctx)
+		pods := c.podUIDs(ctx)
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.Image = "" })
-		c.untilReady(ctx)
-		set := c.set(ctx)
+		c.awaitReady(ctx)
+		set := c.statefulSet(ctx)
 		var deployment appsv1.Deployment
 		Expect(env.client.Get(ctx, env.operator, &deployment)).To(Succeed())
 		args := deployment.Spec.Template.Spec.Containers[0].Args
@@ -87,25 +87,25 @@ var _ = Describe("the operator", Ordered, Serial, func() {
 			base := upgraded.DeepCopy()
 			upgraded.Spec.Template.Spec.Containers[0].Args = args
 			Expect(env.client.Patch(ctx, upgraded, client.MergeFrom(base))).To(Succeed())
-			env.untilOperator(ctx)
+			env.awaitOperatorRollout(ctx)
 		})
-		env.untilOperator(ctx)
+		env.awaitOperatorRollout(ctx)
 		By("having the new operator reconcile")
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.DeletionPolicy = v1alpha1.DeletionRetain })
-		c.untilReady(ctx)
-		Expect(c.uids(ctx)).To(Equal(pods))
-		Expect(c.set(ctx).Generation).To(Equal(set.Generation), "the StatefulSet was changed")
+		c.awaitReady(ctx)
+		Expect(c.podUIDs(ctx)).To(Equal(pods))
+		Expect(c.statefulSet(ctx).Generation).To(Equal(set.Generation), "the StatefulSet was changed")
 	}, NodeTimeout(readyTimeout))
 })
 
-func (e *environment) untilOperator(ctx context.Context) {
+func (e *environment) awaitOperatorRollout(ctx context.Context) {
 	GinkgoHelper()
-	_, err := e.kube(ctx, "", "-n", e.operator.Namespace, "rollout", "status", "deployment/"+e.operator.Name, "--timeout=120s")
+	_, err := e.runKubectl(ctx, "", "-n", e.operator.Namespace, "rollout", "status", "deployment/"+e.operator.Name, "--timeout=120s")
 	Expect(err).NotTo(HaveOccurred())
 }
 
 // leaderPod returns the name of the operator pod that holds the leader election Lease.
-func (e *environment) holder(ctx context.Context) string {
+func (e *environment) leaderPod(ctx context.Context) string {
 	GinkgoHelper()
 	var name string
 	Eventually(func(g Gomega, ctx context.Context) {
@@ -136,7 +136,7 @@ func (c *cluster) leader(ctx context.Context) (ordinal int) {
 	return ordinal
 }
 
-func (c *cluster) set(ctx context.Context) *appsv1.StatefulSet {
+func (c *cluster) statefulSet(ctx context.Context) *appsv1.StatefulSet {
 	GinkgoHelper()
 	set := &appsv1.StatefulSet{}
 	Expect(c.env.client.Get(ctx, c.key, set)).To(Succeed())

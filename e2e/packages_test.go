@@ -18,7 +18,7 @@ import (
 )
 
 // releaseFile returns the only release file that matches a pattern.
-func packaged(pattern string) string {
+func releaseFile(pattern string) string {
 	GinkgoHelper()
 	files, err := filepath.Glob(filepath.Join(mustGetenv("RELEASE"), pattern))
 	Expect(err).NotTo(HaveOccurred())
@@ -27,25 +27,25 @@ func packaged(pattern string) string {
 }
 
 // publishChart pushes the operator's chart to a temporary OCI registry and returns the chart's URL.
-func (r release) publishChart(ctx context.Context) string {
+func (r helmRelease) publishChart(ctx context.Context) string {
 	GinkgoHelper()
 	server := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
 	DeferCleanup(server.Close)
 	charts := "oci://" + server.Listener.Addr().String() + "/charts"
-	r.helm(ctx, "push", "--plain-http", packaged("chart-metastore-[0-9]*.tgz"), charts)
+	r.helm(ctx, "push", "--plain-http", releaseFile("chart-metastore-[0-9]*.tgz"), charts)
 	return charts + "/metastore"
 }
 
 // terminal is a shell in a temporary directory, with kubectl and the plugin from the release.
 type terminal struct {
-	folder, namespace string
+	dir, namespace string
 }
 
 func openTerminal(ctx context.Context, namespace string) *terminal {
 	GinkgoHelper()
-	t := &terminal{folder: GinkgoT().TempDir(), namespace: namespace}
-	Expect(os.Symlink(env.kubectl, filepath.Join(t.folder, "kubectl"))).To(Succeed())
-	t.run(ctx, "tar -xzf "+packaged("kubectl-metastore-*.tar.gz"))
+	t := &terminal{dir: GinkgoT().TempDir(), namespace: namespace}
+	Expect(os.Symlink(env.kubectl, filepath.Join(t.dir, "kubectl"))).To(Succeed())
+	t.run(ctx, "tar -xzf "+releaseFile("kubectl-metastore-*.tar.gz"))
 	t.run(ctx, "kubectl config view --raw --minify --flatten >own && mv own kubeconfig")
 	t.run(ctx, "kubectl config set-context --current --namespace="+namespace)
 	return t
@@ -54,8 +54,8 @@ func openTerminal(ctx context.Context, namespace string) *terminal {
 // try runs a command line and returns its combined output.
 func (t *terminal) try(ctx context.Context, line string) (string, error) {
 	cmd := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", line)
-	cmd.Dir, cmd.Env = t.folder, append(os.Environ(), "PATH="+t.folder+":"+os.Getenv("PATH"))
-	if own := filepath.Join(t.folder, "kubeconfig"); exists(own) {
+	cmd.Dir, cmd.Env = t.dir, append(os.Environ(), "PATH="+t.dir+":"+os.Getenv("PATH"))
+	if own := filepath.Join(t.dir, "kubeconfig"); exists(own) {
 		cmd.Env = append(cmd.Env, "KUBECONFIG="+own)
 	}
 	cmd.WaitDelay = pollInterval
@@ -78,7 +78,7 @@ func (t *terminal) run(ctx context.Context, line string) string {
 }
 
 // followTutorial runs the steps in docs/first-cluster.md and returns the resulting cluster.
-func (t *terminal) followFirstPage(ctx context.Context) *cluster {
+func (t *terminal) followTutorial(ctx context.Context) *cluster {
 	GinkgoHelper()
 	page, err := os.ReadFile(filepath.Join("..", "docs", "first-cluster.md"))
 	Expect(err).NotTo(HaveOccurred())
@@ -87,7 +87,7 @@ func (t *terminal) followFirstPage(ctx context.Context) *cluster {
 		if block[1] == "yaml" {
 			// Other specs share the same few CPUs.
 			manifest := strings.Replace(block[2], "cpu: 500m", "cpu: 50m", 1)
-			Expect(os.WriteFile(filepath.Join(t.folder, "store.yaml"), []byte(manifest), 0o600)).To(Succeed())
+			Expect(os.WriteFile(filepath.Join(t.dir, "store.yaml"), []byte(manifest), 0o600)).To(Succeed())
 			continue
 		}
 		for line := range strings.Lines(block[2]) {

@@ -24,14 +24,14 @@ var _ = Describe("The plugin", func() {
 		t         *terminal
 	)
 	BeforeEach(func(ctx context.Context) {
-		namespace = env.namespace(ctx)
+		namespace = env.createNamespace(ctx)
 		t = openTerminal(ctx, namespace)
 	})
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
 	It("shows the cluster from docs/first-cluster.md, created by the operator of the release manifest", func(ctx context.Context) {
-		c := t.followFirstPage(ctx)
-		t.untilStatus(ctx, `Leader +store-\d`, `Data .* of 2.0 GiB`, `Alarms +none`, `(?m)^store-\d +Leader +0 `)
+		c := t.followTutorial(ctx)
+		t.awaitStatus(ctx, `Leader +store-\d`, `Data .* of 2.0 GiB`, `Alarms +none`, `(?m)^store-\d +Leader +0 `)
 		Expect(t.run(ctx, "kubectl metastore members")).To(MatchRegexp(`store-2 .* %s .* %s +\d+ +ready`, c.memberIDs(ctx)["store-2"], c.pod(ctx, 2).Spec.NodeName))
 		Expect(t.run(ctx, "kubectl metastore logs --tail=2")).To(MatchRegexp(`^(store-\d \{.*\}\n){6}$`))
 		t.run(ctx, "kubectl metastore logs --operator --tail=-1 | grep --count "+namespace)
@@ -53,13 +53,13 @@ var _ = Describe("The plugin", func() {
 		const password, token, key, value = "swordfish\n", "token-of-an-agent", "confidential-key", "confidential-value"
 		c := &cluster{env: env, key: client.ObjectKey{Namespace: namespace}}
 		c.writePassword(ctx, password)
-		c = createCluster(ctx, namespace, "guarded", v1alpha1.EngineRocksDB, 1, forTenants, func(object *v1alpha1.MetaStoreCluster) {
+		c = createCluster(ctx, namespace, "guarded", v1alpha1.EngineRocksDB, 1, withKeyspacesAndTLS, func(object *v1alpha1.MetaStoreCluster) {
 			object.Spec.Auth = &v1alpha1.AuthSpec{RootCredentialsSecretRef: v1alpha1.SecretRef{Name: "root"}}
 			object.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{Metadata: &v1alpha1.PodMetadata{Annotations: map[string]string{"example.org/agent": token}}}
 		})
 		blue := c.openKeyspace(ctx, c.createKeyspace(ctx, "blue", v1alpha1.MetaStoreKeyspaceSpec{Quota: new(resource.MustParse("4Mi"))}))
-		c.untilAuth(ctx)
-		t.untilStatus(ctx, `Certificates .*client expires in \d+d`, `Keyspaces +1 of 1 are Ready`)
+		c.awaitAuthReady(ctx)
+		t.awaitStatus(ctx, `Certificates .*client expires in \d+d`, `Keyspaces +1 of 1 are Ready`)
 
 		By("running commands as root")
 		t.run(ctx, "printf "+value+" | kubectl metastore ctl --stdin -- put "+key)
@@ -74,10 +74,10 @@ var _ = Describe("The plugin", func() {
 		Expect(t.run(ctx, "kubectl metastore keyspaces")).To(MatchRegexp(`%s/blue +\S+ +1 +1 +2 .* of 4.0 MiB .*Ready`, namespace))
 		backup := regexp.MustCompile(`Backup (\S+) is complete`).FindStringSubmatch(t.run(ctx, "kubectl metastore backup --keyspace=blue --claim=backups --claim-size=1Gi"))
 		Expect(backup).To(HaveLen(2))
-		fill(ctx, blue, 4<<20)
-		t.cure(ctx, "grow", "keyspace "+namespace+"/blue")
+		fillQuota(ctx, blue, 4<<20)
+		t.followAdvice(ctx, "grow", "keyspace "+namespace+"/blue")
 		t.run(ctx, "kubectl metastore restore --keyspace=blue --yes --backup="+backup[1])
-		keys, _ := keysOf(ctx, blue, "")
+		keys, _ := readKeys(ctx, blue, "")
 		Expect(keys).To(Equal(map[string]string{key: value}))
 
 		By("writing a support bundle")
@@ -85,7 +85,7 @@ var _ = Describe("The plugin", func() {
 			return t.try(ctx, "kubectl get pods --selector=app.kubernetes.io/component!=member --output=name")
 		}).WithContext(ctx).WithTimeout(readyTimeout).ShouldNot(ContainSubstring("pod/"))
 		t.run(ctx, "kubectl metastore support-bundle --output=bundle.zip")
-		files := unzip(filepath.Join(t.folder, "bundle.zip"))
+		files := unzip(filepath.Join(t.dir, "bundle.zip"))
 		Expect(files).NotTo(HaveKey("missing.txt"), files["missing.txt"])
 		for name, content := range map[string]string{
 			"status.txt":               "Ready",

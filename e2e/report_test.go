@@ -13,7 +13,7 @@ import (
 )
 
 // slowestSpecCount is the number of specs in the report of the slowest ones.
-const reportedSpecs = 10
+const slowestSpecCount = 10
 
 // The slowest specs are written to the file that E2E_SLOWEST names, which `make e2e` prints last.
 var _ = ReportAfterSuite("the slowest specs", func(report Report) {
@@ -39,7 +39,7 @@ func slowest(specs types.SpecReports) string {
 	specs = specs.WithLeafNodeType(types.NodeTypeIt)
 	slices.SortFunc(specs, func(a, b types.SpecReport) int { return cmp.Compare(b.RunTime, a.RunTime) })
 	var out strings.Builder
-	for _, spec := range specs[:min(len(specs), reportedSpecs)] {
+	for _, spec := range specs[:min(len(specs), slowestSpecCount)] {
 		fmt.Fprintf(&out, "slowest: %.1fs e2e: %s\n", spec.RunTime.Seconds(), spec.FullText())
 	}
 	return out.String()

@@ -25,12 +25,12 @@ import (
 const (
 	// backupPVC is the PVC for the backups of these specs. It is a directory on one node, so all members run
 	// on that node.
-	backups      = "backups"
+	backupPVC    = "backups"
 	restoreBump  = v1alpha1.DefaultRevisionBump
 	restoredKeys = 100
 )
 
-var _ = Describe("Restores", Ordered, longest, func() {
+var _ = Describe("Restores", Ordered, longRunning, func() {
 	var (
 		namespace, node string
 		old, fresh      *cluster
@@ -39,18 +39,18 @@ var _ = Describe("Restores", Ordered, longest, func() {
 	pinned := func(object *v1alpha1.MetaStoreCluster) {
 		object.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{Spec: &v1alpha1.PodSpecOverlay{NodeSelector: map[string]string{corev1.LabelHostname: node}}}
 	}
-	begins := func(restore string) func(*v1alpha1.MetaStoreCluster) {
+	bootstrapFrom := func(restore string) func(*v1alpha1.MetaStoreCluster) {
 		return func(object *v1alpha1.MetaStoreCluster) {
 			object.Spec.Bootstrap = &v1alpha1.BootstrapSpec{Restore: restore}
 		}
 	}
-	destination := v1alpha1.BackupDestination{PVC: &v1alpha1.PVCDestination{ClaimName: backups}}
+	destination := v1alpha1.BackupDestination{PVC: &v1alpha1.PVCDestination{ClaimName: backupPVC}}
 	backup := &v1alpha1.RestoreSource{BackupRef: &v1alpha1.BackupRef{Name: "first"}}
 
 	BeforeAll(func(ctx context.Context) {
-		namespace, node = env.namespace(ctx), env.someNode(ctx)
-		old = createCluster(ctx, namespace, "old", v1alpha1.EngineRocksDB, 3, pinned, lossy)
-		old.untilReady(ctx)
+		namespace, node = env.createNamespace(ctx), env.schedulableNode(ctx)
+		old = createCluster(ctx, namespace, "old", v1alpha1.EngineRocksDB, 3, pinned, withFaultTestSettings)
+		old.awaitReady(ctx)
 		etcd := old.serviceClient(ctx)
 		backedUp = putKeys(ctx, etcd, "kept/")
 		to := destination.DeepCopy()
@@ -70,93 +70,93 @@ var _ = Describe("Restores", Ordered, longest, func() {
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
 	It("bootstrap a new cluster with the keys of a backup and a bumped revision", func(ctx context.Context) {
-		fresh = createCluster(ctx, namespace, "fresh", v1alpha1.EngineMemory, 1, pinned, begins("into-fresh"))
-		old.restore(ctx, "into-fresh", v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreNewCluster, ClusterName: "fresh", Source: backup})
-		fresh.untilReady(ctx)
-		r := old.untilRestored(ctx, "into-fresh", v1alpha1.ConditionComplete)
-		got, revision := keysOf(ctx, fresh.serviceClient(ctx), "")
+		fresh = createCluster(ctx, namespace, "fresh", v1alpha1.EngineMemory, 1, pinned, bootstrapFrom("into-fresh"))
+		old.createRestore(ctx, "into-fresh", v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreNewCluster, ClusterName: "fresh", Source: backup})
+		fresh.awaitReady(ctx)
+		r := old.awaitRestore(ctx, "into-fresh", v1alpha1.ConditionComplete)
+		got, revision := readKeys(ctx, fresh.serviceClient(ctx), "")
 		Expect(got).To(Equal(backedUp))
 		Expect(revision).To(Equal(r.Status.Manifest.Revision + restoreBump))
 	}, NodeTimeout(readyTimeout))
 
 	It("can use the backup that is taken before an image update", func(ctx context.Context) {
-		fresh.expectUpdateBackup(ctx, destination)
-		got, _ := keysOf(ctx, fresh.serviceClient(ctx), "")
+		fresh.expectPreUpdateBackup(ctx, destination)
+		got, _ := readKeys(ctx, fresh.serviceClient(ctx), "")
 		Expect(got).To(Equal(backedUp))
 	}, NodeTimeout(readyTimeout))
 
 	It("bootstrap a new cluster from an encrypted backup in a bucket", func(ctx context.Context) {
-		old.expectBucket(ctx)
+		old.expectBucketBackupAndRestore(ctx)
 	}, NodeTimeout(2*readyTimeout))
 
 	It("restore a cluster in place, and watchers never see the revision decrease", func(ctx context.Context) {
 		etcd := old.serviceClient(ctx)
 		putKeys(ctx, etcd, "later/")
-		f := startFollower(old.serviceClient(ctx))
+		f := startInformer(old.serviceClient(ctx))
 		f.expectKeys(ctx, 2*restoredKeys)
 		before, err := old.get(ctx)
 		Expect(err).NotTo(HaveOccurred())
-		old.restore(ctx, "back", v1alpha1.MetaStoreRestoreSpec{
+		old.createRestore(ctx, "back", v1alpha1.MetaStoreRestoreSpec{
 			Mode: v1alpha1.RestoreInPlace, ClusterName: "old", ConfirmClusterName: "old", Source: backup,
 		})
-		old.untilRestored(ctx, "back", v1alpha1.ConditionComplete)
-		after := old.untilReady(ctx)
+		old.awaitRestore(ctx, "back", v1alpha1.ConditionComplete)
+		after := old.awaitReady(ctx)
 		Expect(after.Status.ClusterID).NotTo(Equal(before.Status.ClusterID))
 		f.expectKeys(ctx, restoredKeys)
 		_, err = etcd.Put(ctx, "after", "the restore")
 		Expect(err).NotTo(HaveOccurred())
 		f.expectKeys(ctx, restoredKeys+1)
-		f.expectNeverBack()
+		f.expectMonotonicRevisions()
 		old.expectSameData(ctx, 3)
 	}, NodeTimeout(2*readyTimeout))
 
 	It("are rolled back if the restored cluster does not serve", func(ctx context.Context) {
-		old.expectUndone(ctx, node, backup)
+		old.expectRestoreRolledBack(ctx, node, backup)
 	}, NodeTimeout(2*readyTimeout))
 
 	It("force a new cluster from the surviving member", func(ctx context.Context) {
-		old.expectForced(ctx)
+		old.expectForceNewCluster(ctx)
 	}, NodeTimeout(2*readyTimeout))
 
 	It("migrate a real etcd from its snapshot", func(ctx context.Context) {
-		env.needsNodes()
+		env.requireNodeAccess()
 		file, want := snapshotOfEtcd(ctx)
 		text, err := os.Open(file)
 		Expect(err).NotTo(HaveOccurred())
 		defer text.Close()
-		put := exec.CommandContext(ctx, env.nodeScript, "exec", node, "sh", "-euc", "cat > "+env.folderOf(ctx, namespace, backups)+"/etcd.db")
+		put := exec.CommandContext(ctx, env.nodeScript, "exec", node, "sh", "-euc", "cat > "+env.volumePath(ctx, namespace, backupPVC)+"/etcd.db")
 		put.Stdin = text
 		out, err := put.CombinedOutput()
 		Expect(err).NotTo(HaveOccurred(), "%s", out)
-		migrated := createCluster(ctx, namespace, "migrated", v1alpha1.EngineRocksDB, 1, pinned, begins("from-etcd"))
-		old.restore(ctx, "from-etcd", v1alpha1.MetaStoreRestoreSpec{
+		migrated := createCluster(ctx, namespace, "migrated", v1alpha1.EngineRocksDB, 1, pinned, bootstrapFrom("from-etcd"))
+		old.createRestore(ctx, "from-etcd", v1alpha1.MetaStoreRestoreSpec{
 			Mode: v1alpha1.RestoreNewCluster, ClusterName: "migrated",
 			Source: &v1alpha1.RestoreSource{EtcdSnapshot: &v1alpha1.SnapshotFileSource{Destination: destination, File: "etcd.db"}},
 		})
-		migrated.untilReady(ctx)
-		got, revision := keysOf(ctx, migrated.serviceClient(ctx), "")
+		migrated.awaitReady(ctx)
+		got, revision := readKeys(ctx, migrated.serviceClient(ctx), "")
 		Expect(got).To(Equal(want))
 		Expect(revision).To(BeNumerically(">", restoreBump))
 	}, NodeTimeout(readyTimeout))
 
 	It("reject a tampered artifact and leave the cluster unchanged", func(ctx context.Context) {
-		env.needsNodes()
-		artifact := env.folderOf(ctx, namespace, backups) + "/" + old.untilComplete(ctx, "first").Status.Artifact + "/snapshot.db.zst"
-		env.onNode(ctx, node, "printf x | dd of="+artifact+" bs=1 seek=100 conv=notrunc status=none")
-		pods := old.uids(ctx)
-		old.restore(ctx, "tampered", v1alpha1.MetaStoreRestoreSpec{
+		env.requireNodeAccess()
+		artifact := env.volumePath(ctx, namespace, backupPVC) + "/" + old.awaitBackupComplete(ctx, "first").Status.Artifact + "/snapshot.db.zst"
+		env.runOnNode(ctx, node, "printf x | dd of="+artifact+" bs=1 seek=100 conv=notrunc status=none")
+		pods := old.podUIDs(ctx)
+		old.createRestore(ctx, "tampered", v1alpha1.MetaStoreRestoreSpec{
 			Mode: v1alpha1.RestoreInPlace, ClusterName: "old", ConfirmClusterName: "old", Source: backup,
 			AllowForeignCluster: func() *bool { yes := true; return &yes }(),
 		})
-		r := old.untilRestored(ctx, "tampered", v1alpha1.ConditionFailed)
+		r := old.awaitRestore(ctx, "tampered", v1alpha1.ConditionFailed)
 		Expect(meta.FindStatusCondition(r.Status.Conditions, v1alpha1.ConditionFailed).Reason).To(Equal("Corrupt"))
-		Expect(old.uids(ctx)).To(Equal(pods))
-		old.untilReady(ctx)
+		Expect(old.podUIDs(ctx)).To(Equal(pods))
+		old.awaitReady(ctx)
 	}, NodeTimeout(readyTimeout))
 })
 
 // schedulableNode returns the name of a schedulable node without taints.
-func (e *environment) someNode(ctx context.Context) string {
+func (e *environment) schedulableNode(ctx context.Context) string {
 	GinkgoHelper()
 	var nodes corev1.NodeList
 	Expect(e.client.List(ctx, &nodes)).To(Succeed())
@@ -170,12 +170,12 @@ func (e *environment) someNode(ctx context.Context) string {
 }
 
 // volumePath returns the path of a PVC's volume on its node.
-func (e *environment) folderOf(ctx context.Context, namespace, name string) string {
+func (e *environment) volumePath(ctx context.Context, namespace, name string) string {
 	GinkgoHelper()
-	var claim corev1.PersistentVolumeClaim
-	Expect(e.client.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, &claim)).To(Succeed())
+	var pvc corev1.PersistentVolumeClaim
+	Expect(e.client.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, &pvc)).To(Succeed())
 	var volume corev1.PersistentVolume
-	Expect(e.client.Get(ctx, client.ObjectKey{Name: claim.Spec.VolumeName}, &volume)).To(Succeed())
+	Expect(e.client.Get(ctx, client.ObjectKey{Name: pvc.Spec.VolumeName}, &volume)).To(Succeed())
 	switch {
 	case volume.Spec.HostPath != nil:
 		return volume.Spec.HostPath.Path
@@ -187,7 +187,7 @@ func (e *environment) folderOf(ctx context.Context, namespace, name string) stri
 }
 
 // createRestore creates a MetaStoreRestore in the cluster's namespace.
-func (c *cluster) restore(ctx context.Context, name string, spec v1alpha1.MetaStoreRestoreSpec) {
+func (c *cluster) createRestore(ctx context.Context, name string, spec v1alpha1.MetaStoreRestoreSpec) {
 	GinkgoHelper()
 	Expect(c.env.client.Create(ctx, &v1alpha1.MetaStoreRestore{
 		ObjectMeta: metav1.ObjectMeta{Namespace: c.key.Namespace, Name: name}, Spec: spec,
@@ -195,7 +195,7 @@ func (c *cluster) restore(ctx context.Context, name string, spec v1alpha1.MetaSt
 }
 
 // awaitRestore waits until a restore finishes with the given outcome.
-func (c *cluster) untilRestored(ctx context.Context, name, outcome string) *v1alpha1.MetaStoreRestore {
+func (c *cluster) awaitRestore(ctx context.Context, name, outcome string) *v1alpha1.MetaStoreRestore {
 	GinkgoHelper()
 	r := &v1alpha1.MetaStoreRestore{}
 	Eventually(func(g Gomega, ctx context.Context) {
@@ -221,7 +221,7 @@ func putKeys(ctx context.Context, etcd *clientv3.Client, prefix string) map[stri
 	return out
 }
 
-func keysOf(ctx context.Context, etcd *clientv3.Client, prefix string) (keys map[string]string, revision int64) {
+func readKeys(ctx context.Context, etcd *clientv3.Client, prefix string) (keys map[string]string, revision int64) {
 	GinkgoHelper()
 	r, err := etcd.Get(ctx, prefix, clientv3.WithPrefix())
 	Expect(err).NotTo(HaveOccurred())
@@ -257,15 +257,15 @@ func snapshotOfEtcd(ctx context.Context) (file string, keys map[string]string) {
 
 // informer lists and watches all keys like a Kubernetes informer: it relists when its watch closes. It tracks
 // the highest revision that it has seen.
-type follower struct {
-	mu      sync.Mutex
-	keys    map[string]bool
-	highest int64
-	back    []string
+type informer struct {
+	mu          sync.Mutex
+	keys        map[string]bool
+	maxRevision int64
+	regressions []string
 }
 
-func startFollower(etcd *clientv3.Client) *follower {
-	f := &follower{keys: map[string]bool{}}
+func startInformer(etcd *clientv3.Client) *informer {
+	f := &informer{keys: map[string]bool{}}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
@@ -281,14 +281,14 @@ func startFollower(etcd *clientv3.Client) *follower {
 	return f
 }
 
-func (f *follower) listAndWatch(ctx context.Context, etcd *clientv3.Client) {
+func (f *informer) listAndWatch(ctx context.Context, etcd *clientv3.Client) {
 	listCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	list, err := etcd.Get(listCtx, "", clientv3.WithPrefix())
 	cancel()
 	if err != nil {
 		return
 	}
-	f.see("list", list.Header.Revision, func() {
+	f.observe("list", list.Header.Revision, func() {
 		f.keys = map[string]bool{}
 		for _, kv := range list.Kvs {
 			f.keys[string(kv.Key)] = true
@@ -298,7 +298,7 @@ func (f *follower) listAndWatch(ctx context.Context, etcd *clientv3.Client) {
 		if w.Err() != nil {
 			return
 		}
-		f.see("watch", w.Header.Revision, func() {
+		f.observe("watch", w.Header.Revision, func() {
 			for _, e := range w.Events {
 				if e.Type == clientv3.EventTypeDelete {
 					delete(f.keys, string(e.Kv.Key))
@@ -310,18 +310,18 @@ func (f *follower) listAndWatch(ctx context.Context, etcd *clientv3.Client) {
 	}
 }
 
-func (f *follower) see(what string, revision int64, apply func()) {
+func (f *informer) observe(what string, revision int64, apply func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if revision < f.highest {
-		f.back = append(f.back, fmt.Sprintf("%s at %d after %d", what, revision, f.highest))
+	if revision < f.maxRevision {
+		f.regressions = append(f.regressions, fmt.Sprintf("%s at %d after %d", what, revision, f.maxRevision))
 	}
-	f.highest = max(f.highest, revision)
+	f.maxRevision = max(f.maxRevision, revision)
 	apply()
 }
 
 // expectKeys waits until the informer has exactly n keys.
-func (f *follower) expectKeys(ctx context.Context, n int) {
+func (f *informer) expectKeys(ctx context.Context, n int) {
 	GinkgoHelper()
 	Eventually(func() int {
 		f.mu.Lock()
@@ -330,10 +330,10 @@ func (f *follower) expectKeys(ctx context.Context, n int) {
 	}).WithContext(ctx).WithTimeout(progressTimeout).Should(Equal(n))
 }
 
-func (f *follower) expectNeverBack() {
+func (f *informer) expectMonotonicRevisions() {
 	GinkgoHelper()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	Expect(f.back).To(BeEmpty())
-	Expect(f.highest).To(BeNumerically(">", restoreBump))
+	Expect(f.regressions).To(BeEmpty())
+	Expect(f.maxRevision).To(BeNumerically(">", restoreBump))
 }

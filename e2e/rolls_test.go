@@ -23,19 +23,19 @@ var _ = Describe("a spec change", Ordered, func() {
 	var (
 		namespace string
 		c         *cluster
-		k         *checker
+		k         *availabilityChecker
 	)
 
 	BeforeAll(func(ctx context.Context) {
-		namespace = env.namespace(ctx)
+		namespace = env.createNamespace(ctx)
 		c = createCluster(ctx, namespace, "rolls", v1alpha1.EngineRocksDB, replicas)
-		c.untilReady(ctx)
+		c.awaitReady(ctx)
 		k = c.startChecker(ctx, "checked/", replicas)
 	}, NodeTimeout(readyTimeout))
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
 	It("rolls out resources, tuning, settings, pod template and probes without a failed request", func(ctx context.Context) {
-		old := c.uids(ctx)
+		old := c.podUIDs(ctx)
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) {
 			object.Spec.Resources.Limits[corev1.ResourceMemory] = resource.MustParse("640Mi")
 			object.Spec.RocksDB = &v1alpha1.RocksDBSpec{Profile: v1alpha1.RocksDBCustom, BloomBitsPerKey: ptr.To(int32(12))}
@@ -43,10 +43,10 @@ var _ = Describe("a spec change", Ordered, func() {
 			object.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{Metadata: &v1alpha1.PodMetadata{Labels: map[string]string{"team": "a"}},
 				Probes: &v1alpha1.ProbesOverlay{Readiness: &v1alpha1.ProbeTiming{FailureThreshold: ptr.To(int32(2))}}}
 		})
-		tuning := c.untilReady(ctx).Status.EffectiveTuning
+		tuning := c.awaitReady(ctx).Status.EffectiveTuning
 		Expect(tuning.RocksDB.BloomBitsPerKey).To(BeEquivalentTo(12))
 		Expect(tuning.ConfirmedBy).To(BeEquivalentTo(replicas), "members that confirm the tuning")
-		for name, uid := range c.uids(ctx) {
+		for name, uid := range c.podUIDs(ctx) {
 			Expect(uid).NotTo(Equal(old[name]), "pod %s was not restarted", name)
 		}
 		k.expectNoFailure("a rolling restart")
@@ -56,43 +56,43 @@ var _ = Describe("a spec change", Ordered, func() {
 	It("to an image that cannot be pulled stalls at one member, and can be reverted immediately", func(ctx context.Context) {
 		ids := c.memberIDs(ctx)
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.Image = "metastore.invalid/metastore:none" })
-		c.untilReason(ctx, v1alpha1.ConditionStalled, "PodRefused")
+		c.awaitReason(ctx, v1alpha1.ConditionStalled, "PodRefused")
 		object, err := c.get(ctx)
 		Expect(err).NotTo(HaveOccurred())
 		Expect(object.Status.ReadyReplicas).To(BeEquivalentTo(replicas - 1))
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.Image = env.serverImage })
-		c.untilReady(ctx)
+		c.awaitReady(ctx)
 		Expect(c.memberIDs(ctx)).To(Equal(ids))
 		k.expectNoFailure("an image that cannot be pulled")
 	}, NodeTimeout(readyTimeout))
 
 	It("to another storage class migrates one member at a time without a failed request", func(ctx context.Context) {
-		k.end()
+		k.shutdown()
 		// The clients use the Service, because a new member starts as a learner and does not serve clients
 		// that connect to it by name.
 		k := c.startChecker(ctx, "moved/", 0)
-		class := env.anotherClass(ctx)
+		class := env.cloneDefaultStorageClass(ctx)
 		before := c.memberIDs(ctx)
 		kept := putKeys(ctx, c.serviceClient(ctx), "kept/")
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.Storage.StorageClassName = &class })
-		c.untilMoved(ctx, replicas)
-		c.untilReplaced(ctx, before, 0, 1, 2)
+		c.awaitAllMembersReplaced(ctx, replicas)
+		c.awaitReplaced(ctx, before, 0, 1, 2)
 		for ordinal := range replicas {
-			var claim corev1.PersistentVolumeClaim
-			Expect(env.client.Get(ctx, client.ObjectKey{Namespace: namespace, Name: "data-" + c.podName(ordinal)}, &claim)).To(Succeed())
-			Expect(claim.Spec.StorageClassName).To(HaveValue(Equal(class)), "the PVC of member %d", ordinal)
+			var pvc corev1.PersistentVolumeClaim
+			Expect(env.client.Get(ctx, client.ObjectKey{Namespace: namespace, Name: "data-" + c.podName(ordinal)}, &pvc)).To(Succeed())
+			Expect(pvc.Spec.StorageClassName).To(HaveValue(Equal(class)), "the PVC of member %d", ordinal)
 		}
 		k.expectNoFailure("another storage class")
 		k.expectAllWatched(ctx)
-		k.end()
-		got, _ := keysOf(ctx, c.serviceClient(ctx), "kept/")
+		k.shutdown()
+		got, _ := readKeys(ctx, c.serviceClient(ctx), "kept/")
 		Expect(got).To(Equal(kept))
 		c.expectSameData(ctx, replicas)
 	}, NodeTimeout(3*readyTimeout))
 })
 
 // cloneDefaultStorageClass creates a copy of the default storage class and returns its name.
-func (e *environment) anotherClass(ctx context.Context) string {
+func (e *environment) cloneDefaultStorageClass(ctx context.Context) string {
 	GinkgoHelper()
 	var classes storagev1.StorageClassList
 	Expect(e.client.List(ctx, &classes)).To(Succeed())
@@ -112,7 +112,7 @@ func (e *environment) anotherClass(ctx context.Context) string {
 
 // awaitAllMembersReplaced waits until all members have new IDs. It fails if more than one voter is ever
 // missing.
-func (c *cluster) untilMoved(ctx context.Context, replicas int) {
+func (c *cluster) awaitAllMembersReplaced(ctx context.Context, replicas int) {
 	GinkgoHelper()
 	etcd := c.serviceClient(ctx)
 	list, err := etcd.MemberList(ctx)
@@ -123,9 +123,9 @@ func (c *cluster) untilMoved(ctx context.Context, replicas int) {
 	}
 	Expect(old).To(HaveLen(replicas))
 	Eventually(func(g Gomega, ctx context.Context) {
-		asked, cancel := context.WithTimeout(ctx, requestTimeout)
+		requestCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		list, err := etcd.MemberList(asked)
+		list, err := etcd.MemberList(requestCtx)
 		g.Expect(err).NotTo(HaveOccurred())
 		voters, moved := 0, 0
 		for _, m := range list.Members {
@@ -155,7 +155,7 @@ func (c *cluster) edit(ctx context.Context, change func(*v1alpha1.MetaStoreClust
 }
 
 // podUIDs returns the pods' UIDs by name, which distinguish a pod from its replacement.
-func (c *cluster) uids(ctx context.Context) map[string]types.UID {
+func (c *cluster) podUIDs(ctx context.Context) map[string]types.UID {
 	GinkgoHelper()
 	pods, err := c.pods(ctx)
 	Expect(err).NotTo(HaveOccurred())

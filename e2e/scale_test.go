@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-var _ = Describe("scaling", Ordered, longest, func() {
+var _ = Describe("scaling", Ordered, longRunning, func() {
 	var (
 		namespace string
 		c         *cluster
@@ -23,9 +23,9 @@ var _ = Describe("scaling", Ordered, longest, func() {
 	)
 
 	BeforeAll(func(ctx context.Context) {
-		namespace = env.namespace(ctx)
-		c = createCluster(ctx, namespace, "grow", v1alpha1.EngineRocksDB, 1, lossy)
-		c.untilReady(ctx)
+		namespace = env.createNamespace(ctx)
+		c = createCluster(ctx, namespace, "grow", v1alpha1.EngineRocksDB, 1, withFaultTestSettings)
+		c.awaitReady(ctx)
 		w = startWriter(c.serviceClient(ctx), "scaled/")
 		h = startHistory(c.serviceClient(ctx), c.serviceClient(ctx), c.defaultClient(ctx, 3), c.defaultClient(ctx, 3))
 	}, NodeTimeout(readyTimeout))
@@ -37,25 +37,25 @@ var _ = Describe("scaling", Ordered, longest, func() {
 			Expect(err).NotTo(HaveOccurred())
 			k := c.startChecker(ctx, fmt.Sprintf("%d/", before.Generation), int(before.Spec.Replicas))
 			c.scale(ctx, replicas)
-			c.untilReady(ctx)
+			c.awaitReady(ctx)
 			expectVoters(ctx, c, int(replicas))
 			w.expectProgress(ctx, 20)
 			k.expectNoFailure(fmt.Sprintf("from %d members to %d", before.Spec.Replicas, replicas))
 			k.expectAllWatched(ctx)
-			k.end()
+			k.shutdown()
 		}, NodeTimeout(2*readyTimeout))
 		if replicas == 5 {
 			It("survives data loss on two of five members", func(ctx context.Context) {
-				env.needsNodes()
+				env.requireNodeAccess()
 				before := c.memberIDs(ctx)
 				// The operator does not replace a volume that is younger than two minutes, as those of
 				// members 3 and 4 are.
 				for _, ordinal := range []int{0, 2} {
-					c.harm(ctx, ordinal, wipe)
+					c.runInDataDir(ctx, ordinal, wipeDataDir)
 					pod := c.pod(ctx, ordinal)
 					Expect(env.client.Delete(ctx, &pod)).To(Succeed())
 				}
-				c.untilReplaced(ctx, before, 0, 2)
+				c.awaitReplaced(ctx, before, 0, 2)
 				w.expectProgress(ctx, 20)
 			}, NodeTimeout(2*readyTimeout))
 		}
@@ -63,7 +63,7 @@ var _ = Describe("scaling", Ordered, longest, func() {
 
 	It("lost no writes, stayed linearizable, and left all members consistent", func(ctx context.Context) {
 		h.expectLinearizable("members are added, removed and lost")
-		w.checkAll(ctx, c.memberClient(ctx, 1))
+		w.verifyWrites(ctx, c.memberClient(ctx, 1))
 		c.expectSameData(ctx, 3)
 	}, NodeTimeout(2*time.Minute))
 })

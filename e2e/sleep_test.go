@@ -15,42 +15,42 @@ import (
 
 // expectHibernateAndResume pauses the cluster with a pending change, hibernates it, and resumes it. The
 // cluster must come back with the same members, all acknowledged writes, and the change.
-func (c *cluster) expectSleepAndWake(ctx context.Context, replicas int) {
+func (c *cluster) expectHibernateAndResume(ctx context.Context, replicas int) {
 	GinkgoHelper()
 	w := startWriter(c.serviceClient(ctx), "asleep/")
 	w.expectProgress(ctx, 50)
-	ids, pods := c.memberIDs(ctx), c.uids(ctx)
+	ids, pods := c.memberIDs(ctx), c.podUIDs(ctx)
 	By("pausing")
 	c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) {
 		object.Spec.Paused = true
 		object.Spec.Server.SnapshotCount = ptr.To(int64(20000))
 	})
-	c.untilReason(ctx, v1alpha1.ConditionUpToDate, "SpecChanged")
-	Expect(c.uids(ctx)).To(Equal(pods))
-	w.end()
+	c.awaitReason(ctx, v1alpha1.ConditionUpToDate, "SpecChanged")
+	Expect(c.podUIDs(ctx)).To(Equal(pods))
+	w.shutdown()
 	By("hibernating")
 	c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.Paused, object.Spec.Hibernated = false, true })
-	c.untilReason(ctx, v1alpha1.ConditionReady, "Hibernated")
-	Expect(c.uids(ctx)).To(BeEmpty())
-	Expect(c.claims(ctx)).To(HaveLen(replicas))
+	c.awaitReason(ctx, v1alpha1.ConditionReady, "Hibernated")
+	Expect(c.podUIDs(ctx)).To(BeEmpty())
+	Expect(c.pvcNames(ctx)).To(HaveLen(replicas))
 	By("resuming")
 	c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.Hibernated = false })
-	c.untilReady(ctx)
+	c.awaitReady(ctx)
 	Expect(c.memberIDs(ctx)).To(Equal(ids))
-	w.checkAll(ctx, c.memberClient(ctx, 0))
+	w.verifyWrites(ctx, c.memberClient(ctx, 0))
 	c.expectSameData(ctx, replicas)
 }
 
 // awaitReason waits until a condition has the given reason for the latest generation.
-func (c *cluster) untilReason(ctx context.Context, condition, reason string) {
+func (c *cluster) awaitReason(ctx context.Context, condition, reason string) {
 	GinkgoHelper()
 	Eventually(func(g Gomega, ctx context.Context) {
 		object, err := c.get(ctx)
 		g.Expect(err).NotTo(HaveOccurred())
-		is := meta.FindStatusCondition(object.Status.Conditions, condition)
-		g.Expect(is).NotTo(BeNil())
-		g.Expect(is.ObservedGeneration).To(Equal(object.Generation))
-		g.Expect(is.Reason).To(Equal(reason), "%+v", is)
+		cond := meta.FindStatusCondition(object.Status.Conditions, condition)
+		g.Expect(cond).NotTo(BeNil())
+		g.Expect(cond.ObservedGeneration).To(Equal(object.Generation))
+		g.Expect(cond.Reason).To(Equal(reason), "%+v", cond)
 	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
 }
 
@@ -64,14 +64,14 @@ func (c *cluster) remove(ctx context.Context) {
 }
 
 // pvcNames returns the names of the namespace's PVCs that are not being deleted.
-func (c *cluster) claims(ctx context.Context) []string {
+func (c *cluster) pvcNames(ctx context.Context) []string {
 	GinkgoHelper()
 	var list corev1.PersistentVolumeClaimList
 	Expect(c.env.client.List(ctx, &list, client.InNamespace(c.key.Namespace))).To(Succeed())
 	var out []string
-	for _, claim := range list.Items {
-		if claim.DeletionTimestamp == nil {
-			out = append(out, claim.Name)
+	for _, pvc := range list.Items {
+		if pvc.DeletionTimestamp == nil {
+			out = append(out, pvc.Name)
 		}
 	}
 	return out

@@ -25,7 +25,7 @@ const (
 
 // longRunning marks the slowest containers. They start first, so that they do not keep running alone after
 // all others have finished.
-const longest = SpecPriority(1)
+const longRunning = SpecPriority(1)
 
 // env is set once, before the first spec.
 var env *environment
@@ -43,7 +43,7 @@ func TestE2E(t *testing.T) {
 // The operator is installed once for all Ginkgo processes.
 var _ = SynchronizedBeforeSuite(func(ctx context.Context) {
 	env = newEnvironment()
-	env.setAside(ctx)
+	env.reserveOutageNode(ctx)
 	By("installing CRDs and operator from config/default")
 	env.installOperator(ctx)
 }, func(ctx context.Context) {

@@ -18,7 +18,7 @@ import (
 )
 
 // wipeDataDir is a shell command that empties a member's data directory.
-const wipe = `rm -rf -- * .[!.]*`
+const wipeDataDir = `rm -rf -- * .[!.]*`
 
 // These specs cover the failures that a cluster survives, from one pod to its quorum.
 var _ = Describe("a cluster that loses", Ordered, func() {
@@ -29,9 +29,9 @@ var _ = Describe("a cluster that loses", Ordered, func() {
 	)
 
 	BeforeAll(func(ctx context.Context) {
-		namespace = env.namespace(ctx)
-		c = createCluster(ctx, namespace, "lossy", v1alpha1.EngineRocksDB, replicas, lossy)
-		c.untilReady(ctx)
+		namespace = env.createNamespace(ctx)
+		c = createCluster(ctx, namespace, "lossy", v1alpha1.EngineRocksDB, replicas, withFaultTestSettings)
+		c.awaitReady(ctx)
 	}, NodeTimeout(readyTimeout))
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
@@ -39,65 +39,65 @@ var _ = Describe("a cluster that loses", Ordered, func() {
 		k := c.startChecker(ctx, "pods1/", replicas)
 		k.expectRequests(ctx, 200)
 		c.deletePods(ctx, 1)
-		c.untilReady(ctx)
+		c.awaitReady(ctx)
 		k.expectRequests(ctx, 200)
 		k.expectNoFailure("one pod deleted")
 		k.expectAllWatched(ctx)
-		k.end()
+		k.shutdown()
 		c.expectSameData(ctx, replicas)
 	}, NodeTimeout(2*readyTimeout))
 
 	for _, n := range []int{2, 3} {
 		It(fmt.Sprintf("%d of its pods, and temporarily its quorum, keeps all acknowledged writes", n), func(ctx context.Context) {
-			k := c.startChecker(ctx, fmt.Sprintf("pods%d/", n), replicas, patient)
+			k := c.startChecker(ctx, fmt.Sprintf("pods%d/", n), replicas, withLongLease)
 			k.expectRequests(ctx, 200)
 			c.deletePods(ctx, n)
-			c.untilReady(ctx)
+			c.awaitReady(ctx)
 			k.expectRequests(ctx, 200)
-			k.expectNothingBroken(fmt.Sprintf("%d pods deleted", n))
+			k.expectNoViolations(fmt.Sprintf("%d pods deleted", n))
 			k.expectAllWatched(ctx)
-			k.end()
+			k.shutdown()
 			c.expectSameData(ctx, replicas)
 		}, NodeTimeout(2*readyTimeout))
 	}
 
 	It("two pods and the data of the third recovers all members", func(ctx context.Context) {
-		env.needsNodes()
-		k := c.startChecker(ctx, "mixed/", replicas, patient)
+		env.requireNodeAccess()
+		k := c.startChecker(ctx, "mixed/", replicas, withLongLease)
 		k.expectRequests(ctx, 200)
 		before := c.memberIDs(ctx)
-		c.harm(ctx, 1, damage)
+		c.runInDataDir(ctx, 1, corruptWAL)
 		c.deletePods(ctx, replicas)
-		c.untilReplaced(ctx, before, 1)
+		c.awaitReplaced(ctx, before, 1)
 		k.expectRequests(ctx, 200)
-		k.expectNothingBroken("two pods deleted, one member corrupt")
+		k.expectNoViolations("two pods deleted, one member corrupt")
 		k.expectAllWatched(ctx)
-		k.end()
+		k.shutdown()
 		c.expectSameData(ctx, replicas)
 	}, NodeTimeout(2*readyTimeout))
 
 	It("the data of its seed never serves an empty keyspace", func(ctx context.Context) {
-		env.needsNodes()
+		env.requireNodeAccess()
 		etcd := c.serviceClient(ctx)
 		_, err := etcd.Put(ctx, "seed/kept", "yes")
 		Expect(err).NotTo(HaveOccurred())
 		before := c.memberIDs(ctx)
-		stop := c.alwaysHas(ctx, "seed/kept", 0)
-		c.harm(ctx, 0, wipe)
+		stop := c.monitorKey(ctx, "seed/kept", 0)
+		c.runInDataDir(ctx, 0, wipeDataDir)
 		pod := c.pod(ctx, 0)
 		Expect(env.client.Delete(ctx, &pod)).To(Succeed())
-		c.untilReplaced(ctx, before, 0)
+		c.awaitReplaced(ctx, before, 0)
 		Expect(stop()).To(Succeed())
 		c.expectSameData(ctx, replicas)
 	}, NodeTimeout(readyTimeout))
 
 	It("its quorum permanently forces a new cluster from the most up-to-date member, once approved", func(ctx context.Context) {
-		env.needsNodes()
+		env.requireNodeAccess()
 		w := startWriter(c.serviceClient(ctx), "quorum/")
 		w.expectProgress(ctx, 50)
 		before := c.memberIDs(ctx)
 		for _, ordinal := range []int{0, 2} {
-			c.harm(ctx, ordinal, wipe)
+			c.runInDataDir(ctx, ordinal, wipeDataDir)
 		}
 		for _, ordinal := range []int{0, 2} {
 			pod := c.pod(ctx, ordinal)
@@ -110,16 +110,16 @@ var _ = Describe("a cluster that loses", Ordered, func() {
 			g.Expect(stalled).NotTo(BeNil())
 			g.Expect(stalled.Message).To(ContainSubstring("member 1 is the most up-to-date"))
 		}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
-		w.end() // no writes while a new cluster is forced
-		_, err := env.kube(ctx, "", "-n", namespace, "annotate", "metastorecluster/"+c.key.Name, v1alpha1.AnnotationRecoverQuorum+"="+c.key.Name)
+		w.shutdown() // no writes while a new cluster is forced
+		_, err := env.runKubectl(ctx, "", "-n", namespace, "annotate", "metastorecluster/"+c.key.Name, v1alpha1.AnnotationRecoverQuorum+"="+c.key.Name)
 		Expect(err).NotTo(HaveOccurred())
-		c.untilReplaced(ctx, before, 0, 2)
-		object := c.untilReady(ctx)
+		c.awaitReplaced(ctx, before, 0, 2)
+		object := c.awaitReady(ctx)
 		Expect(object.Annotations).NotTo(HaveKey(v1alpha1.AnnotationRecoverQuorum), "the approval is single-use")
 		Expect(object.Status.Recovery).To(gstruct.PointTo(gstruct.MatchFields(gstruct.IgnoreExtras, gstruct.Fields{
 			"Survivor": Equal(c.podName(1)), "AllowedBy": Equal("Annotation"), "Candidates": HaveLen(replicas),
 		})))
-		w.checkAll(ctx, c.memberClient(ctx, 0))
+		w.verifyWrites(ctx, c.memberClient(ctx, 0))
 		c.expectSameData(ctx, replicas)
 	}, NodeTimeout(2*readyTimeout))
 })
@@ -127,28 +127,28 @@ var _ = Describe("a cluster that loses", Ordered, func() {
 // deletePods deletes the pods of the first n ordinals at once.
 func (c *cluster) deletePods(ctx context.Context, n int) {
 	GinkgoHelper()
-	old := c.uids(ctx)
+	old := c.podUIDs(ctx)
 	for ordinal := range n {
 		pod := c.pod(ctx, ordinal)
 		Expect(c.env.client.Delete(ctx, &pod)).To(Succeed())
 	}
 	for ordinal := range n {
 		name := c.podName(ordinal)
-		Eventually(func(ctx context.Context) any { return c.uids(ctx)[name] }).
+		Eventually(func(ctx context.Context) any { return c.podUIDs(ctx)[name] }).
 			WithContext(ctx).WithTimeout(readyTimeout).ShouldNot(BeElementOf(old[name], BeEmpty()), "pod %s", name)
 	}
 }
 
 // awaitReplaced waits until the members at the given ordinals have new IDs and the cluster is ready. All
 // other members must keep their IDs.
-func (c *cluster) untilReplaced(ctx context.Context, before map[string]string, ordinals ...int) {
+func (c *cluster) awaitReplaced(ctx context.Context, before map[string]string, ordinals ...int) {
 	GinkgoHelper()
 	for _, ordinal := range ordinals {
 		name := c.podName(ordinal)
 		Eventually(func(ctx context.Context) string { return c.memberIDs(ctx)[name] }).
 			WithContext(ctx).WithTimeout(readyTimeout).ShouldNot(BeElementOf("", before[name]), "member %s", name)
 	}
-	c.untilReady(ctx)
+	c.awaitReady(ctx)
 	replaced := map[string]bool{}
 	for _, ordinal := range ordinals {
 		replaced[c.podName(ordinal)] = true
@@ -162,7 +162,7 @@ func (c *cluster) untilReplaced(ctx context.Context, before map[string]string, o
 
 // monitorKey repeats a linearizable read of a key from one member until stop is called. stop returns an error
 // if the key was ever missing, or if no read succeeded.
-func (c *cluster) alwaysHas(ctx context.Context, key string, ordinal int) (stop func() error) {
+func (c *cluster) monitorKey(ctx context.Context, key string, ordinal int) (stop func() error) {
 	GinkgoHelper()
 	run, cancel := context.WithCancel(ctx)
 	var (
@@ -170,14 +170,14 @@ func (c *cluster) alwaysHas(ctx context.Context, key string, ordinal int) (stop 
 		reads   int
 		missing error
 	)
-	etcd := clientOf(clientv3.Config{
+	etcd := newClientFromConfig(clientv3.Config{
 		Endpoints:   []string{fmt.Sprintf("http://%s:%d", c.podName(ordinal), clientPort)},
 		DialOptions: dialWith(c.dialPod),
 	})
 	running.Go(func() {
 		for run.Err() == nil {
-			asked, done := context.WithTimeout(run, time.Second)
-			response, err := etcd.Get(asked, key)
+			requestCtx, done := context.WithTimeout(run, time.Second)
+			response, err := etcd.Get(requestCtx, key)
 			done()
 			switch {
 			case err != nil:

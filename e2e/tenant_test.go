@@ -24,7 +24,7 @@ const apiPort = 6443
 type tenant struct {
 	namespace, name, pod string
 	api                  *kubernetes.Clientset
-	beat                 *beat
+	heartbeat            *heartbeat
 }
 
 // connect creates a client for the API server's pod.
@@ -64,53 +64,53 @@ func (t *tenant) flood(ctx context.Context, d time.Duration) {
 	defer cancel()
 	var clients sync.WaitGroup
 	var mu sync.Mutex
-	made := 0
+	created := 0
 	for c := range 10 {
 		clients.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {
 				if t.write(ctx, fmt.Sprintf("flood-%d-%d", c, i), strings.Repeat("x", 10<<10)) == nil {
 					mu.Lock()
-					made++
+					created++
 					mu.Unlock()
 				}
 			}
 		})
 	}
 	clients.Wait()
-	GinkgoWriter.Printf("%s: %d objects in %s\n", t.name, made, d)
-	Expect(made).To(BeNumerically(">", 100))
+	GinkgoWriter.Printf("%s: %d objects in %s\n", t.name, created, d)
+	Expect(created).To(BeNumerically(">", 100))
 }
 
 // heartbeat is a client that continuously updates an object and watches it.
-type beat struct {
+type heartbeat struct {
 	mu            sync.Mutex
 	written, seen int
 	failures      []error
 	lastWrite     time.Time
-	longest       time.Duration
+	maxGap        time.Duration
 }
 
-func (t *tenant) startBeat() {
+func (t *tenant) startHeartbeat() {
 	ctx, cancel := context.WithCancel(context.Background())
 	DeferCleanup(cancel)
-	b := &beat{lastWrite: time.Now()}
-	t.beat = b
-	go t.watchBeat(ctx, b)
+	b := &heartbeat{lastWrite: time.Now()}
+	t.heartbeat = b
+	go t.watchHeartbeat(ctx, b)
 	go func() {
-		pace := time.NewTicker(500 * time.Millisecond)
-		defer pace.Stop()
+		ticker := time.NewTicker(500 * time.Millisecond)
+		defer ticker.Stop()
 		for n := 1; ctx.Err() == nil; n++ {
 			err := t.write(ctx, "beat", fmt.Sprint(n))
 			b.mu.Lock()
 			if err == nil {
-				b.longest = max(b.longest, time.Since(b.lastWrite))
+				b.maxGap = max(b.maxGap, time.Since(b.lastWrite))
 				b.lastWrite, b.written = time.Now(), n
 			} else if ctx.Err() == nil {
 				b.failures = append(b.failures, err)
 			}
 			b.mu.Unlock()
 			select {
-			case <-pace.C:
+			case <-ticker.C:
 			case <-ctx.Done():
 			}
 		}
@@ -119,14 +119,14 @@ func (t *tenant) startBeat() {
 
 // clearFailures discards the failed writes so far. Writes may fail while a killed member is down;
 // expectHeartbeats still limits the gap to 10 seconds.
-func (b *beat) forgive() {
+func (b *heartbeat) clearFailures() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.failures = nil
 }
 
 // watchHeartbeat watches the heartbeat object, and restarts the watch when it closes.
-func (t *tenant) watchBeat(ctx context.Context, b *beat) {
+func (t *tenant) watchHeartbeat(ctx context.Context, b *heartbeat) {
 	for ctx.Err() == nil {
 		w, err := t.api.CoreV1().ConfigMaps(metav1.NamespaceDefault).Watch(ctx, metav1.ListOptions{FieldSelector: "metadata.name=beat"})
 		if err != nil {
@@ -150,32 +150,32 @@ func (t *tenant) watchBeat(ctx context.Context, b *beat) {
 
 // expectHeartbeats expects that no write of these tenants failed or was slow, and that their watches see new
 // writes.
-func expectBeats(ctx context.Context, tenants []*tenant, while string) {
+func expectHeartbeats(ctx context.Context, tenants []*tenant, while string) {
 	GinkgoHelper()
 	for _, t := range tenants {
-		b := t.beat
+		b := t.heartbeat
 		b.mu.Lock()
-		written, failures, longest := b.written, b.failures, b.longest
-		b.longest = 0
+		written, failures, maxGap := b.written, b.failures, b.maxGap
+		b.maxGap = 0
 		b.mu.Unlock()
 		Expect(failures).To(BeEmpty(), "writes of %s failed while %s", t.name, while)
-		Expect(longest).To(BeNumerically("<", 10*time.Second), "%s waited while %s", t.name, while)
+		Expect(maxGap).To(BeNumerically("<", 10*time.Second), "%s waited while %s", t.name, while)
 		Eventually(func() int { b.mu.Lock(); defer b.mu.Unlock(); return b.seen }).WithContext(ctx).WithTimeout(progressTimeout).
 			Should(BeNumerically(">", written), "%s sees no more changes while %s", t.name, while)
-		AddReportEntry("tenants", fmt.Sprintf("%s: %s waited %s at most", while, t.name, longest.Round(time.Millisecond)))
+		AddReportEntry("tenants", fmt.Sprintf("%s: %s waited %s at most", while, t.name, maxGap.Round(time.Millisecond)))
 	}
 }
 
 // expectLiveRestore restores a tenant from a backup while its API server is running. The API server and its
 // clients must see the old objects again.
-func expectBackInTime(ctx context.Context, host *cluster, t *tenant) {
+func expectLiveRestore(ctx context.Context, host *cluster, t *tenant) {
 	GinkgoHelper()
 	Expect(t.write(ctx, "kept", "yesterday")).To(Succeed())
 	yesterday := host.backUpKeyspace(ctx, t.name)
 
 	Expect(t.write(ctx, "kept", "today")).To(Succeed())
 	Expect(t.write(ctx, "new", "today")).To(Succeed())
-	t.startBeat()
+	t.startHeartbeat()
 	host.restoreKeyspace(ctx, t.name, yesterday)
 
 	maps := t.api.CoreV1().ConfigMaps(metav1.NamespaceDefault)
@@ -191,7 +191,7 @@ func expectBackInTime(ctx context.Context, host *cluster, t *tenant) {
 			g.Expect(found).NotTo(HaveKey("new"), "in %s", from)
 		}).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
 	}
-	b := t.beat
+	b := t.heartbeat
 	b.mu.Lock()
 	written := b.written
 	b.mu.Unlock()

@@ -28,37 +28,37 @@ import (
 const tenantCount = 10
 
 // Each tenant is a real kube-apiserver that stores its data in a keyspace of one three-member cluster.
-var _ = Describe("Control planes on keyspaces", longest, func() {
+var _ = Describe("Control planes on keyspaces", longRunning, func() {
 	var namespace string
 	BeforeEach(func(ctx context.Context) {
 		if os.Getenv("KUBE_IMAGE") == "" {
 			Skip("needs a kube-apiserver image: run make e2e-tenants")
 		}
-		namespace = env.namespace(ctx)
+		namespace = env.createNamespace(ctx)
 	})
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
 	It("are isolated from disruptions of other tenants", func(ctx context.Context) {
-		host := createCluster(ctx, namespace, "host", v1alpha1.EngineRocksDB, 3, forTenants, func(c *v1alpha1.MetaStoreCluster) {
+		host := createCluster(ctx, namespace, "host", v1alpha1.EngineRocksDB, 3, withKeyspacesAndTLS, func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Resources.Limits[corev1.ResourceMemory] = resource.MustParse("1Gi")
 		})
-		host.untilReady(ctx)
-		pods := host.uids(ctx)
+		host.awaitReady(ctx)
+		pods := host.podUIDs(ctx)
 		var tenants []*tenant
 		for i := range tenantCount { // sequentially, because each startup is expensive on a small machine
 			t := newTenant(ctx, host, fmt.Sprintf("tenant-%d", i))
-			t.untilServes(ctx)
+			t.awaitServing(ctx)
 			tenants = append(tenants, t)
 		}
-		Expect(host.uids(ctx)).To(Equal(pods), "creating a keyspace restarted members")
+		Expect(host.podUIDs(ctx)).To(Equal(pods), "creating a keyspace restarted members")
 		quiet := tenants[4:]
 		for _, t := range quiet {
-			t.startBeat()
+			t.startHeartbeat()
 		}
 
 		By("flooding one tenant")
 		tenants[0].flood(ctx, 15*time.Second)
-		expectBeats(ctx, quiet, "another tenant was flooded")
+		expectHeartbeats(ctx, quiet, "another tenant was flooded")
 
 		By("exhausting and raising one tenant's quota")
 		tenants[1].setQuota(ctx, "1Mi")
@@ -73,25 +73,25 @@ var _ = Describe("Control planes on keyspaces", longest, func() {
 
 		By("deleting one tenant")
 		Expect(env.client.Delete(ctx, tenants[2].keyspace(ctx))).To(Succeed())
-		env.untilGone(ctx, tenants[2].keyspace(ctx))
+		env.awaitDeleted(ctx, tenants[2].keyspace(ctx))
 		Eventually(func(ctx context.Context) error { return tenants[2].write(ctx, "x", "y") }).WithContext(ctx).WithTimeout(progressTimeout).ShouldNot(Succeed())
 
 		By("restoring one tenant while its API server runs")
-		expectBackInTime(ctx, host, tenants[3])
-		expectBeats(ctx, quiet, "others were full, deleted and restored")
+		expectLiveRestore(ctx, host, tenants[3])
+		expectHeartbeats(ctx, quiet, "others were full, deleted and restored")
 
 		By("restarting the leader")
 		host.replacePod(ctx, host.leader(ctx))
-		expectBeats(ctx, quiet, "a member was replaced")
+		expectHeartbeats(ctx, quiet, "a member was replaced")
 
 		By("killing the leader")
-		host.untilReady(ctx) // so that the status names the current leader
-		expectBeats(ctx, quiet, "the cluster became ready again")
+		host.awaitReady(ctx) // so that the status names the current leader
+		expectHeartbeats(ctx, quiet, "the cluster became ready again")
 		host.kill(ctx, host.leader(ctx))
 		for _, t := range quiet {
-			t.beat.forgive()
+			t.heartbeat.clearFailures()
 		}
-		expectBeats(ctx, quiet, "a member was killed")
+		expectHeartbeats(ctx, quiet, "a member was killed")
 	}, NodeTimeout(15*time.Minute))
 })
 
@@ -118,7 +118,7 @@ func newTenant(ctx context.Context, host *cluster, name string) *tenant {
 	before, rest, _ := strings.Cut(manifest, "image: ")
 	_, rest, found := strings.Cut(rest, "\n")
 	Expect(found).To(BeTrue(), "the sample has no image")
-	_, err = env.kube(ctx, before+"image: "+os.Getenv("KUBE_IMAGE")+"\n"+rest, "-n", host.key.Namespace, "apply", "-f", "-")
+	_, err = env.runKubectl(ctx, before+"image: "+os.Getenv("KUBE_IMAGE")+"\n"+rest, "-n", host.key.Namespace, "apply", "-f", "-")
 	Expect(err).NotTo(HaveOccurred())
 	return &tenant{namespace: host.key.Namespace, name: name}
 }
@@ -133,12 +133,12 @@ func (t *tenant) keyspace(ctx context.Context) *v1alpha1.MetaStoreKeyspace {
 
 func (t *tenant) setQuota(ctx context.Context, size string) {
 	GinkgoHelper()
-	_, err := env.kube(ctx, "", "-n", t.namespace, "patch", "metastorekeyspace", t.name, "--type=merge", "-p", `{"spec":{"quota":"`+size+`"}}`)
+	_, err := env.runKubectl(ctx, "", "-n", t.namespace, "patch", "metastorekeyspace", t.name, "--type=merge", "-p", `{"spec":{"quota":"`+size+`"}}`)
 	Expect(err).NotTo(HaveOccurred())
 }
 
 // awaitServing waits until the keyspace and then its API server are ready.
-func (t *tenant) untilServes(ctx context.Context) {
+func (t *tenant) awaitServing(ctx context.Context) {
 	GinkgoHelper()
 	Eventually(func(g Gomega, ctx context.Context) {
 		k := t.keyspace(ctx)

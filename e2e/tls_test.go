@@ -28,63 +28,63 @@ const peerPort = 2380
 // A cluster changes from plaintext to TLS only, and back. Clients write throughout: plaintext clients as long
 // as the cluster accepts them, and TLS clients as soon as it does. Between the two changes, the cluster's
 // certificate is renewed.
-var _ = Describe("TLS on a live cluster", longest, func() {
+var _ = Describe("TLS on a live cluster", longRunning, func() {
 	const replicas = 3
 	var namespace string
-	BeforeEach(func(ctx context.Context) { namespace = env.namespace(ctx) })
+	BeforeEach(func(ctx context.Context) { namespace = env.createNamespace(ctx) })
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
 	It("is enabled, renewed and disabled without a failed write; then authentication is enabled and disabled", func(ctx context.Context) {
 		c := createCluster(ctx, namespace, "turned", v1alpha1.EngineMemory, replicas)
-		issuer, err := pki.NewAuthority("somebody's own", time.Hour, time.Now())
+		issuer, err := pki.NewCA("somebody's own", time.Hour, time.Now())
 		Expect(err).NotTo(HaveOccurred())
 		c.writeCertificate(ctx, "mine", issuer)
-		c.untilReady(ctx)
+		c.awaitReady(ctx)
 
 		By("switching from Disabled to Permissive")
-		plain := c.startWriters(ctx, "plain/", c.insecureClient)
+		plainWriters := c.startWriters(ctx, "plain/", c.insecureClient)
 		c.setTLS(ctx, v1alpha1.TLSPermissive)
-		expectNoFailure(ctx, plain, "plaintext clients, Disabled to Permissive")
+		expectNoFailedWrites(ctx, plainWriters, "plaintext clients, Disabled to Permissive")
 
 		By("switching to Required")
-		tight := c.startWriters(ctx, "tight/", c.secureClient)
-		finish(ctx, plain, c.secureClient(ctx, 0))
+		tlsWriters := c.startWriters(ctx, "tight/", c.secureClient)
+		verifyAllWrites(ctx, plainWriters, c.secureClient(ctx, 0))
 		c.setTLS(ctx, v1alpha1.TLSRequired)
-		expectNoFailure(ctx, tight, "TLS clients, Permissive to Required")
+		expectNoFailedWrites(ctx, tlsWriters, "TLS clients, Permissive to Required")
 		c.expectPeerURLs(ctx, replicas, "https")
-		c.expectCtl(ctx, replicas)
+		c.expectCtlMemberList(ctx, replicas)
 		c.expectRefused(ctx, c.insecureClient(ctx, 0))
-		c.expectRefused(ctx, c.withTLS(0, &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: c.tlsConfig(ctx).RootCAs}))
+		c.expectRefused(ctx, c.clientWithTLS(0, &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: c.tlsConfig(ctx).RootCAs}))
 
 		By("renewing the certificate without a restart")
-		before, restarts := c.uids(ctx), c.restarts(ctx)
+		before, restarts := c.podUIDs(ctx), c.restarts(ctx)
 		serial := c.writeCertificate(ctx, "mine", issuer)
 		for ordinal := range replicas {
 			for _, port := range []int{clientPort, peerPort} {
 				Eventually(func(ctx context.Context) (*big.Int, error) {
-					c.nudge(ctx, ordinal)
-					return c.shownAt(ctx, ordinal, port)
+					c.triggerPodSync(ctx, ordinal)
+					return c.presentedSerial(ctx, ordinal, port)
 				}).WithContext(ctx).WithTimeout(2*time.Minute).Should(Equal(serial), "member %d, port %d", ordinal, port)
 			}
 		}
-		expectNoFailure(ctx, tight, "TLS clients, certificate renewal")
-		Expect(c.uids(ctx)).To(Equal(before))
+		expectNoFailedWrites(ctx, tlsWriters, "TLS clients, certificate renewal")
+		Expect(c.podUIDs(ctx)).To(Equal(before))
 		Expect(c.restarts(ctx)).To(Equal(restarts))
 
 		By("switching back to Permissive")
 		c.setTLS(ctx, v1alpha1.TLSPermissive)
-		expectNoFailure(ctx, tight, "TLS clients, Required to Permissive")
+		expectNoFailedWrites(ctx, tlsWriters, "TLS clients, Required to Permissive")
 
 		By("switching back to Disabled")
-		plain = c.startWriters(ctx, "plain-again/", c.insecureClient)
-		finish(ctx, tight, c.insecureClient(ctx, 0))
+		plainWriters = c.startWriters(ctx, "plain-again/", c.insecureClient)
+		verifyAllWrites(ctx, tlsWriters, c.insecureClient(ctx, 0))
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.TLS = nil })
-		c.untilReady(ctx)
-		expectNoFailure(ctx, plain, "plaintext clients, Permissive to Disabled")
-		finish(ctx, plain, c.insecureClient(ctx, 0))
+		c.awaitReady(ctx)
+		expectNoFailedWrites(ctx, plainWriters, "plaintext clients, Permissive to Disabled")
+		verifyAllWrites(ctx, plainWriters, c.insecureClient(ctx, 0))
 		c.expectPeerURLs(ctx, replicas, "http")
 		c.expectSameData(ctx, replicas)
-		c.expectUsers(ctx)
+		c.expectAuthLifecycle(ctx)
 	}, NodeTimeout(10*time.Minute))
 })
 
@@ -96,38 +96,38 @@ func (c *cluster) startWriters(ctx context.Context, prefix string, dial func(con
 
 // expectNoFailedWrites expects that no write has failed. It first waits for a few more writes, which reveal
 // lost connections.
-func expectNoFailure(ctx context.Context, writers []*writer, scenario string) {
+func expectNoFailedWrites(ctx context.Context, writers []*writer, scenario string) {
 	GinkgoHelper()
 	for _, w := range writers {
 		w.expectProgress(ctx, 10)
 		w.mu.Lock()
 		AddReportEntry("downtime", fmt.Sprintf("%s: %s %d writes, %d failed, longest gap %s",
-			scenario, w.prefix, len(w.acked), w.failed, w.longest.Round(time.Millisecond)))
+			scenario, w.prefix, len(w.acked), w.failed, w.maxGap.Round(time.Millisecond)))
 		failed := w.failed
 		w.mu.Unlock()
 		Expect(failed).To(BeZero(), "%s: a write failed", scenario)
 	}
 }
 
-func finish(ctx context.Context, writers []*writer, reader *clientv3.Client) {
+func verifyAllWrites(ctx context.Context, writers []*writer, reader *clientv3.Client) {
 	GinkgoHelper()
 	for _, w := range writers {
-		w.checkAll(ctx, reader)
+		w.verifyWrites(ctx, reader)
 	}
 }
 
 // setTLS sets the TLS mode of the client and peer ports, using the Secret "mine".
 func (c *cluster) setTLS(ctx context.Context, mode v1alpha1.TLSMode) {
 	GinkgoHelper()
-	mine := &v1alpha1.SecretRef{Name: "mine"}
-	source := &v1alpha1.TLSSource{SecretRef: mine}
+	userSecret := &v1alpha1.SecretRef{Name: "mine"}
+	source := &v1alpha1.TLSSource{SecretRef: userSecret}
 	c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) {
 		object.Spec.TLS = &v1alpha1.TLSSpec{
-			Client: &v1alpha1.ClientTLS{Mode: mode, Source: source, ClientCertificates: v1alpha1.ClientCertificatesRequired, OperatorSecretRef: mine},
+			Client: &v1alpha1.ClientTLS{Mode: mode, Source: source, ClientCertificates: v1alpha1.ClientCertificatesRequired, OperatorSecretRef: userSecret},
 			Peer:   &v1alpha1.PeerTLS{Mode: mode, Source: source},
 		}
 	})
-	object := c.untilReady(ctx)
+	object := c.awaitReady(ctx)
 	Expect(meta.IsStatusConditionTrue(object.Status.Conditions, v1alpha1.ConditionTLSReady)).To(BeTrue(), "conditions %+v", object.Status.Conditions)
 	Expect(object.Status.TLS.Modes).To(Equal(v1alpha1.TLSModes{Client: mode, Peer: mode}))
 }
@@ -167,17 +167,17 @@ func (c *cluster) dialName(ctx context.Context, address string) (net.Conn, error
 // Both connect to the Service if members is 0, and otherwise to that many members by name.
 func (c *cluster) insecureClient(_ context.Context, members int) *clientv3.Client {
 	GinkgoHelper()
-	return c.withTLS(members, nil)
+	return c.clientWithTLS(members, nil)
 }
 
 func (c *cluster) secureClient(ctx context.Context, members int) *clientv3.Client {
 	GinkgoHelper()
-	return c.withTLS(members, c.tlsConfig(ctx))
+	return c.clientWithTLS(members, c.tlsConfig(ctx))
 }
 
-func (c *cluster) withTLS(members int, config *tls.Config) *clientv3.Client {
+func (c *cluster) clientWithTLS(members int, config *tls.Config) *clientv3.Client {
 	GinkgoHelper()
-	return clientOf(c.clientConfig(members, config))
+	return newClientFromConfig(c.clientConfig(members, config))
 }
 
 func (c *cluster) clientConfig(members int, config *tls.Config) clientv3.Config {
@@ -243,7 +243,7 @@ func (c *cluster) expectPeerURLs(ctx context.Context, replicas int, scheme strin
 }
 
 // presentedSerial returns the serial number of the certificate that a member presents on a port.
-func (c *cluster) shownAt(ctx context.Context, ordinal, port int) (*big.Int, error) {
+func (c *cluster) presentedSerial(ctx context.Context, ordinal, port int) (*big.Int, error) {
 	conn, err := c.dialPod(ctx, fmt.Sprintf("%s:%d", c.podName(ordinal), port))
 	if err != nil {
 		return nil, err
@@ -260,7 +260,7 @@ func (c *cluster) shownAt(ctx context.Context, ordinal, port int) (*big.Int, err
 
 // triggerPodSync makes the kubelet sync a pod now. Otherwise, a changed Secret would reach the pod only after
 // a minute or two.
-func (c *cluster) nudge(ctx context.Context, ordinal int) {
+func (c *cluster) triggerPodSync(ctx context.Context, ordinal int) {
 	GinkgoHelper()
 	pod := c.pod(ctx, ordinal)
 	base := pod.DeepCopy()
@@ -285,21 +285,21 @@ func (c *cluster) restarts(ctx context.Context) map[string]int32 {
 // and returns the certificate's serial number.
 func (c *cluster) writeCertificate(ctx context.Context, name string, issuer pki.Pair) *big.Int {
 	GinkgoHelper()
-	made, err := pki.Issue(issuer, pki.Request{
+	created, err := pki.Issue(issuer, pki.Request{
 		CommonName: name, Names: []string{"*." + c.key.Name + "-peers." + c.key.Namespace + ".svc", c.serviceHost()},
 		Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}, time.Hour, time.Now())
 	Expect(err).NotTo(HaveOccurred())
 	secret := &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: c.key.Namespace, Name: name}, Type: corev1.SecretTypeTLS,
-		Data: map[string][]byte{"ca.crt": made.CA, corev1.TLSCertKey: made.Cert, corev1.TLSPrivateKeyKey: made.Key},
+		Data: map[string][]byte{"ca.crt": created.CA, corev1.TLSCertKey: created.Cert, corev1.TLSPrivateKeyKey: created.Key},
 	}
 	err = env.client.Create(ctx, secret)
 	if apierrors.IsAlreadyExists(err) {
 		err = env.client.Update(ctx, secret)
 	}
 	Expect(err).NotTo(HaveOccurred())
-	pair, err := tls.X509KeyPair(made.Cert, made.Key)
+	pair, err := tls.X509KeyPair(created.Cert, created.Key)
 	Expect(err).NotTo(HaveOccurred())
 	return pair.Leaf.SerialNumber
 }

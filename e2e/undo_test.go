@@ -17,16 +17,16 @@ import (
 
 // expectRestoreRolledBack starts an in-place restore while no member pod can start, and deletes the restore
 // before the operator times out. The cluster must return to its previous state.
-func (c *cluster) expectUndone(ctx context.Context, node string, source *v1alpha1.RestoreSource) {
+func (c *cluster) expectRestoreRolledBack(ctx context.Context, node string, source *v1alpha1.RestoreSource) {
 	GinkgoHelper()
-	env.needsNodes()
-	before, ids := c.untilReady(ctx), c.memberIDs(ctx)
-	want, revision := keysOf(ctx, c.serviceClient(ctx), "")
-	volume := env.folderOf(ctx, c.key.Namespace, "data-"+c.podName(0))
-	files := env.onNode(ctx, node, "ls "+volume)
+	env.requireNodeAccess()
+	before, ids := c.awaitReady(ctx), c.memberIDs(ctx)
+	want, revision := readKeys(ctx, c.serviceClient(ctx), "")
+	volume := env.volumePath(ctx, c.key.Namespace, "data-"+c.podName(0))
+	files := env.runOnNode(ctx, node, "ls "+volume)
 
-	allow := env.refuseMembers(ctx, c.key.Namespace)
-	c.restore(ctx, "undone", v1alpha1.MetaStoreRestoreSpec{
+	allow := env.denyMemberPods(ctx, c.key.Namespace)
+	c.createRestore(ctx, "undone", v1alpha1.MetaStoreRestoreSpec{
 		Mode: v1alpha1.RestoreInPlace, ClusterName: c.key.Name, ConfirmClusterName: c.key.Name, Source: source,
 		AllowForeignCluster: ptr.To(true), RevisionBump: ptr.To(3 * restoreBump),
 	})
@@ -35,23 +35,23 @@ func (c *cluster) expectUndone(ctx context.Context, node string, source *v1alpha
 		g.Expect(env.client.Get(ctx, client.ObjectKey{Namespace: c.key.Namespace, Name: "undone"}, r)).To(Succeed())
 		g.Expect(r.Status.Steps).To(ContainElement(HaveField("Name", v1alpha1.RestoreStepStart)), "%+v", r.Status)
 	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
-	Expect(env.onNode(ctx, node, "ls "+volume)).NotTo(Equal(files), "the old data was not kept next to the restored data")
+	Expect(env.runOnNode(ctx, node, "ls "+volume)).NotTo(Equal(files), "the old data was not kept next to the restored data")
 	Expect(env.client.Delete(ctx, r)).To(Succeed())
-	env.untilGone(ctx, r)
+	env.awaitDeleted(ctx, r)
 	allow(ctx)
 
-	after := c.untilReady(ctx)
+	after := c.awaitReady(ctx)
 	Expect(after.Status.ClusterID).To(Equal(before.Status.ClusterID))
 	Expect(c.memberIDs(ctx)).To(Equal(ids))
-	got, back := keysOf(ctx, c.serviceClient(ctx), "")
+	got, back := readKeys(ctx, c.serviceClient(ctx), "")
 	Expect(got).To(Equal(want))
 	Expect(back).To(Equal(revision))
-	Expect(env.onNode(ctx, node, "ls "+volume)).To(Equal(files))
+	Expect(env.runOnNode(ctx, node, "ls "+volume)).To(Equal(files))
 	c.expectSameData(ctx, len(ids))
 }
 
 // denyMemberPods makes the API server reject new member pods until allow is called.
-func (e *environment) refuseMembers(ctx context.Context, namespace string) (allow func(context.Context)) {
+func (e *environment) denyMemberPods(ctx context.Context, namespace string) (allow func(context.Context)) {
 	GinkgoHelper()
 	const refusal = "no member starts here for now"
 	policy := fmt.Sprintf(`
@@ -71,10 +71,10 @@ kind: ValidatingAdmissionPolicyBinding
 metadata: {name: %[1]s}
 spec: {policyName: %[1]s, validationActions: [Deny]}
 `, namespace, refusal)
-	_, err := e.kube(ctx, policy, "apply", "-f", "-")
+	_, err := e.runKubectl(ctx, policy, "apply", "-f", "-")
 	Expect(err).NotTo(HaveOccurred())
 	allow = func(ctx context.Context) {
-		_, err := e.kube(ctx, policy, "delete", "--ignore-not-found", "-f", "-")
+		_, err := e.runKubectl(ctx, policy, "delete", "--ignore-not-found", "-f", "-")
 		Expect(err).NotTo(HaveOccurred())
 	}
 	DeferCleanup(allow)
@@ -89,13 +89,13 @@ spec: {policyName: %[1]s, validationActions: [Deny]}
 
 // expectForceNewCluster wipes two of three members, and uses a MetaStoreRestore to force a new cluster from
 // the third.
-func (c *cluster) expectForced(ctx context.Context) {
+func (c *cluster) expectForceNewCluster(ctx context.Context) {
 	GinkgoHelper()
-	env.needsNodes()
+	env.requireNodeAccess()
 	before := c.memberIDs(ctx)
-	want, _ := keysOf(ctx, c.serviceClient(ctx), "")
+	want, _ := readKeys(ctx, c.serviceClient(ctx), "")
 	for _, ordinal := range []int{0, 2} {
-		c.harm(ctx, ordinal, wipe)
+		c.runInDataDir(ctx, ordinal, wipeDataDir)
 		pod := c.pod(ctx, ordinal)
 		Expect(env.client.Delete(ctx, &pod, client.GracePeriodSeconds(0))).To(Succeed())
 	}
@@ -104,31 +104,31 @@ func (c *cluster) expectForced(ctx context.Context) {
 		g.Expect(err).NotTo(HaveOccurred())
 		g.Expect(meta.IsStatusConditionFalse(object.Status.Conditions, v1alpha1.ConditionAvailable)).To(BeTrue(), "%+v", object.Status.Conditions)
 	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
-	c.restore(ctx, "anew", v1alpha1.MetaStoreRestoreSpec{
+	c.createRestore(ctx, "anew", v1alpha1.MetaStoreRestoreSpec{
 		Mode: v1alpha1.RestoreForceNewCluster, ClusterName: c.key.Name, ConfirmClusterName: c.key.Name,
 	})
-	c.untilRestored(ctx, "anew", v1alpha1.ConditionComplete)
-	c.untilReplaced(ctx, before, 0, 2)
+	c.awaitRestore(ctx, "anew", v1alpha1.ConditionComplete)
+	c.awaitReplaced(ctx, before, 0, 2)
 	object, err := c.get(ctx)
 	Expect(err).NotTo(HaveOccurred())
 	Expect(object.Status.Recovery).To(HaveValue(HaveField("Survivor", c.podName(1))))
-	got, _ := keysOf(ctx, c.serviceClient(ctx), "")
+	got, _ := readKeys(ctx, c.serviceClient(ctx), "")
 	Expect(got).To(Equal(want))
 	c.expectSameData(ctx, len(before))
 }
 
 // expectPreUpdateBackup switches the cluster to a new tag of the same image, and expects a backup that
 // completed before any pod ran that tag.
-func (c *cluster) expectUpdateBackup(ctx context.Context, destination v1alpha1.BackupDestination) {
+func (c *cluster) expectPreUpdateBackup(ctx context.Context, destination v1alpha1.BackupDestination) {
 	GinkgoHelper()
-	env.needsNodes()
+	env.requireNodeAccess()
 	image := env.serverImage + "-again"
-	env.onNode(ctx, c.pod(ctx, 0).Spec.NodeName, fmt.Sprintf("ctr -n k8s.io images tag --force %s %s", env.serverImage, image))
+	env.runOnNode(ctx, c.pod(ctx, 0).Spec.NodeName, fmt.Sprintf("ctr -n k8s.io images tag --force %s %s", env.serverImage, image))
 	c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) {
 		object.Spec.Image = image
 		object.Spec.Update = &v1alpha1.UpdateSpec{PreUpdateBackup: &v1alpha1.BackupSettings{Destination: destination}}
 	})
-	c.untilReady(ctx)
+	c.awaitReady(ctx)
 	list := &v1alpha1.MetaStoreBackupList{}
 	Expect(env.client.List(ctx, list, client.InNamespace(c.key.Namespace), client.HasLabels{v1alpha1.LabelPurpose})).To(Succeed())
 	Expect(list.Items).To(HaveLen(1))

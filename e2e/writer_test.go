@@ -23,7 +23,7 @@ type writer struct {
 	acked   map[string]string
 	failed  int
 	lastAck time.Time
-	longest time.Duration // maximum time between two acknowledgments
+	maxGap  time.Duration // maximum time between two acknowledgments
 }
 
 // startWriter writes keys under prefix until verifyWrites is called or the spec ends.
@@ -31,19 +31,19 @@ func startWriter(etcd *clientv3.Client, prefix string) *writer {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &writer{prefix: prefix, etcd: etcd, stop: cancel, done: make(chan struct{}), acked: map[string]string{}, lastAck: time.Now()}
 	go w.run(ctx)
-	DeferCleanup(w.end)
+	DeferCleanup(w.shutdown)
 	return w
 }
 
 func (w *writer) run(ctx context.Context) {
 	defer close(w.done)
-	pace := time.NewTicker(10 * time.Millisecond)
-	defer pace.Stop()
+	ticker := time.NewTicker(10 * time.Millisecond)
+	defer ticker.Stop()
 	for i := 0; ; i++ {
 		select {
 		case <-ctx.Done():
 			return
-		case <-pace.C:
+		case <-ticker.C:
 		}
 		key, value := fmt.Sprintf("%s%08d", w.prefix, i), fmt.Sprintf("value of %d", i)
 		putCtx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -63,7 +63,7 @@ func (w *writer) record(key, value string, err error) {
 		return
 	}
 	now := time.Now()
-	w.longest = max(w.longest, now.Sub(w.lastAck))
+	w.maxGap = max(w.maxGap, now.Sub(w.lastAck))
 	w.lastAck = now
 	w.acked[key] = value
 }
@@ -81,16 +81,16 @@ func (w *writer) expectProgress(ctx context.Context, n int) {
 	Eventually(w.count).WithContext(ctx).WithTimeout(progressTimeout).Should(BeNumerically(">=", from+n), "the writer makes no progress")
 }
 
-func (w *writer) end() {
+func (w *writer) shutdown() {
 	w.stop()
 	<-w.done
 }
 
 // verifyWrites stops the writer and checks that reader, a client of any member, sees every acknowledged
 // write.
-func (w *writer) checkAll(ctx context.Context, reader *clientv3.Client) {
+func (w *writer) verifyWrites(ctx context.Context, reader *clientv3.Client) {
 	GinkgoHelper()
-	w.end()
+	w.shutdown()
 	response, err := reader.Get(ctx, w.prefix, clientv3.WithPrefix())
 	Expect(err).NotTo(HaveOccurred())
 	found := make(map[string]string, len(response.Kvs))
@@ -103,7 +103,7 @@ func (w *writer) checkAll(ctx context.Context, reader *clientv3.Client) {
 			lost = append(lost, key)
 		}
 	}
-	GinkgoWriter.Printf("writer: %d puts acknowledged, %d failed, longest gap %s\n", len(w.acked), w.failed, w.longest.Round(time.Millisecond))
+	GinkgoWriter.Printf("writer: %d puts acknowledged, %d failed, longest gap %s\n", len(w.acked), w.failed, w.maxGap.Round(time.Millisecond))
 	Expect(w.acked).NotTo(BeEmpty())
 	Expect(lost).To(BeEmpty(), "acknowledged writes were lost")
 }

@@ -42,7 +42,7 @@ func runScript(path string, env []string, args ...string) (stdout, stderr string
 
 // fakeCompiler returns a compiler script that reports the given RocksDB header version, and exits with
 // linkExit when linking.
-func compilerWith(version, linkExit string) string {
+func fakeCompiler(version, linkExit string) string {
 	return `case "$*" in *" -E "*) while read -r _; do :; done; echo ` + version + ` ;; *) echo "cannot find -lrocksdb"; exit ` + linkExit + ` ;; esac`
 }
 
@@ -50,8 +50,8 @@ func TestUnusableRocksDB(t *testing.T) {
 	for reason, scripts := range map[string]map[string]string{
 		"no C++ compiler (c++) is installed":  nil,
 		"RocksDB's headers are not installed": {"c++": "exit 1"},
-		"RocksDB 6.11.4 is too old":           {"c++": compilerWith("6 11 4", "0")},
-		"RocksDB 9.10.0 does not link":        {"c++": compilerWith("9 10 0", "1")},
+		"RocksDB 6.11.4 is too old":           {"c++": fakeCompiler("6 11 4", "0")},
+		"RocksDB 9.10.0 does not link":        {"c++": fakeCompiler("9 10 0", "1")},
 	} {
 		path := systemWithoutApt(t, scripts)
 		stdout, stderr, err := runScript(path, nil, "build/find-rocksdb.sh", "--or-none")
@@ -75,8 +75,8 @@ func writePrefix(t *testing.T, prefix, library string) {
 	}
 }
 
-func TestLayoutsOfAPrefix(t *testing.T) {
-	path := systemWithoutApt(t, map[string]string{"c++": compilerWith("10 2 1", "0")})
+func TestRocksDBPrefixLayouts(t *testing.T) {
+	path := systemWithoutApt(t, map[string]string{"c++": fakeCompiler("10 2 1", "0")})
 	here, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)
@@ -107,7 +107,7 @@ func TestRocksDBIsFoundWithoutApt(t *testing.T) {
 		"pkg-config": {"pkg-config", `case $1 in *=includedir) echo "\"$P\"/include" ;; *=libdir) echo "\"$P\"/lib" ;; *-only-*) echo -X ;; esac`,
 			"P=" + prefix},
 	} {
-		path := systemWithoutApt(t, map[string]string{"c++": compilerWith("10 2 1", "0"), c.tool: c.script})
+		path := systemWithoutApt(t, map[string]string{"c++": fakeCompiler("10 2 1", "0"), c.tool: c.script})
 		if stdout, stderr, err := runScript(path, []string{c.env}, "build/find-rocksdb.sh", "--or-none"); stdout != "10.2.1\n" || stderr != "" || err != nil {
 			t.Errorf("%s: got %q, %q, %v", name, stdout, stderr, err)
 		}

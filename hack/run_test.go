@@ -16,7 +16,7 @@ import (
 )
 
 // localCluster runs members as `make run` does, with the test's own ports and data directory.
-type local struct {
+type localCluster struct {
 	t           *testing.T
 	data        string
 	environment []string
@@ -24,10 +24,10 @@ type local struct {
 
 // localMember is a running run.sh process and its captured output.
 type localMember struct {
-	cmd   *exec.Cmd
-	ended chan error
-	mu    sync.Mutex
-	out   bytes.Buffer
+	cmd    *exec.Cmd
+	exited chan error
+	mu     sync.Mutex
+	out    bytes.Buffer
 }
 
 func (m *localMember) Write(b []byte) (int, error) {
@@ -42,7 +42,7 @@ func (m *localMember) output() string {
 	return m.out.String()
 }
 
-func (l *local) command(member string) *exec.Cmd {
+func (l *localCluster) command(member string) *exec.Cmd {
 	cmd := exec.Command("cluster/run.sh", member, l.data)
 	cmd.Env = append(os.Environ(), l.environment...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C signals the whole process group
@@ -50,15 +50,15 @@ func (l *local) command(member string) *exec.Cmd {
 }
 
 // start starts a member and waits until it prints the next steps.
-func (l *local) start(member string) *localMember {
+func (l *localCluster) start(member string) *localMember {
 	l.t.Helper()
-	m := &localMember{cmd: l.command(member), ended: make(chan error, 1)}
+	m := &localMember{cmd: l.command(member), exited: make(chan error, 1)}
 	m.cmd.Stdout, m.cmd.Stderr = m, m
 	if err := m.cmd.Start(); err != nil {
 		l.t.Fatal(err)
 	}
 	l.t.Cleanup(func() { _ = syscall.Kill(-m.cmd.Process.Pid, syscall.SIGKILL) }) // the process has already exited, unless the test failed
-	go func() { m.ended <- m.cmd.Wait() }()
+	go func() { m.exited <- m.cmd.Wait() }()
 	for deadline := time.Now().Add(60 * time.Second); !strings.Contains(m.output(), "In another terminal:"); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			l.t.Fatalf("member %s says no more than\n%s", member, m.output())
@@ -68,7 +68,7 @@ func (l *local) start(member string) *localMember {
 }
 
 // interrupt simulates Ctrl-C, and waits for the members to exit.
-func (l *local) interrupt(members ...*localMember) {
+func (l *localCluster) interrupt(members ...*localMember) {
 	l.t.Helper()
 	for _, m := range members {
 		if err := syscall.Kill(-m.cmd.Process.Pid, syscall.SIGINT); err != nil {
@@ -77,7 +77,7 @@ func (l *local) interrupt(members ...*localMember) {
 	}
 	for _, m := range members {
 		select {
-		case err := <-m.ended:
+		case err := <-m.exited:
 			if err != nil {
 				l.t.Errorf("after Ctrl-C: %v\n%s", err, m.output())
 			}
@@ -88,7 +88,7 @@ func (l *local) interrupt(members ...*localMember) {
 }
 
 // wantStartError checks that starting the member fails with a one-line error that contains want.
-func (l *local) refused(member, want string) {
+func (l *localCluster) wantStartError(member, want string) {
 	l.t.Helper()
 	out, err := l.command(member).CombinedOutput()
 	if err == nil || strings.Count(string(out), "\n") != 1 || !strings.Contains(string(out), want) {
@@ -97,10 +97,10 @@ func (l *local) refused(member, want string) {
 }
 
 // runHint runs the suggested command that contains substr from the member's output.
-func (l *local) paste(m *localMember, what string) string {
+func (l *localCluster) runHint(m *localMember, substr string) string {
 	l.t.Helper()
 	for line := range strings.Lines(m.output()) {
-		if strings.HasPrefix(line, "  ") && strings.Contains(line, what) {
+		if strings.HasPrefix(line, "  ") && strings.Contains(line, substr) {
 			cmd := exec.Command("bash", "-c", line)
 			cmd.Dir, cmd.Env = l.t.TempDir(), append(os.Environ(), l.environment...)
 			out, err := cmd.CombinedOutput()
@@ -110,7 +110,7 @@ func (l *local) paste(m *localMember, what string) string {
 			return string(out)
 		}
 	}
-	l.t.Errorf("there is no line with %q in\n%s", what, m.output())
+	l.t.Errorf("there is no line with %q in\n%s", substr, m.output())
 	return ""
 }
 
@@ -126,14 +126,14 @@ func TestRun(t *testing.T) {
 	if out, err := exec.Command("go", "run", "-tags", "netgo,osusergo", "-exec", "cp", "../server/cmd/metastore", server).CombinedOutput(); err != nil {
 		t.Fatalf("build the server: %v\n%s", err, out)
 	}
-	l := &local{t: t, data: filepath.Join(t.TempDir(), "a folder"), environment: []string{
+	l := &localCluster{t: t, data: filepath.Join(t.TempDir(), "a folder"), environment: []string{
 		"METASTORE=" + server,
 		"PORTS=" + strings.Join(ports, " "), "ETCDCTL_ENDPOINTS=127.0.0.1:" + ports[0],
 	}}
-	l.refused("2", "start it with: make run")
+	l.wantStartError("2", "start it with: make run")
 	first := l.start("1")
-	l.refused("1", fmt.Sprintf("port %s is in use", ports[0]))
-	l.paste(first, "ctl put greeting hello")
+	l.wantStartError("1", fmt.Sprintf("port %s is in use", ports[0]))
+	l.runHint(first, "ctl put greeting hello")
 	for _, member := range []string{"2", "3"} {
 		if !strings.Contains(first.output(), " run MEMBER="+member+" DATA_DIR=") {
 			t.Errorf("no word of member %s in\n%s", member, first.output())
@@ -149,7 +149,7 @@ func TestRun(t *testing.T) {
 	again := make(chan *localMember)
 	go func() { again <- l.start("2") }()
 	first = l.start("1")
-	if got := l.paste(first, "ctl get greeting"); got != "greeting\nhello\n" {
+	if got := l.runHint(first, "ctl get greeting"); got != "greeting\nhello\n" {
 		t.Errorf("after another start: got %q", got)
 	}
 	l.interrupt(first, <-again)

@@ -5,14 +5,14 @@ type createCase struct {
 	name  string
 	lines []string
 	// wantErr lists fragments of the expected error message. If it is empty, the object must be accepted.
-	refusal []string
+	wantErr []string
 }
 
 // updateCase creates a valid cluster from before, and then applies change.
 type updateCase struct {
 	name           string
 	before, change []string
-	refusal        []string
+	wantErr        []string
 }
 
 func lines(l ...string) []string { return l }

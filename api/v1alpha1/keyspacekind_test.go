@@ -3,7 +3,7 @@ package v1alpha1_test
 const keyspace = "MetaStoreKeyspace"
 
 func init() {
-	smallest[keyspace] = "{clusterRef: {name: store}}"
+	minimalSpecs[keyspace] = "{clusterRef: {name: store}}"
 	otherKinds = append(otherKinds, []kindCase{
 		{keyspace, "smallest", nil, nil, nil},
 		{keyspace, "full", lines("clusterRef.namespace: stores", "quota: 1Gi", "requestsPerSecond: 500", "watchers: 100", "history: 1h30m",

@@ -12,26 +12,26 @@ import (
 type kindCase struct {
 	kind, name     string
 	before, change []string
-	refusal        []string
+	wantErr        []string
 }
 
 func init() {
-	smallest["MetaStoreBackup"] = "{clusterRef: {name: store}, destination: {pvc: {claimName: backups}}}"
-	smallest["MetaStoreBackupSchedule"] = "{schedule: '0 3 * * *', template: {spec: " + smallest["MetaStoreBackup"] + "}}"
+	minimalSpecs["MetaStoreBackup"] = "{clusterRef: {name: store}, destination: {pvc: {claimName: backups}}}"
+	minimalSpecs["MetaStoreBackupSchedule"] = "{schedule: '0 3 * * *', template: {spec: " + minimalSpecs["MetaStoreBackup"] + "}}"
 }
 
-func (j *judges) otherKind(t *testing.T, c client.Client, tc kindCase) {
+func (j *ruleChecker) otherKind(t *testing.T, c client.Client, tc kindCase) {
 	ctx := context.Background()
 	o := manifestOf(t, tc.kind, tc.before...)
 	if tc.change == nil {
-		j.judge(t, c.Create(ctx, o, client.DryRunAll, client.FieldValidation("Strict")), tc.refusal)
+		j.expect(t, c.Create(ctx, o, client.DryRunAll, client.FieldValidation("Strict")), tc.wantErr)
 		return
 	}
 	if err := c.Create(ctx, o); err != nil {
 		t.Fatal(err)
 	}
 	overlay(t, o, tc.change)
-	j.judge(t, c.Update(ctx, o, client.DryRunAll), tc.refusal)
+	j.expect(t, c.Update(ctx, o, client.DryRunAll), tc.wantErr)
 	if err := c.Delete(ctx, o); err != nil {
 		t.Fatal(err)
 	}

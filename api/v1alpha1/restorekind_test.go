@@ -3,7 +3,7 @@ package v1alpha1_test
 const restore = "MetaStoreRestore"
 
 func init() {
-	smallest[restore] = "{mode: NewCluster, clusterName: store, source: {backupRef: {name: nightly}}}"
+	minimalSpecs[restore] = "{mode: NewCluster, clusterName: store, source: {backupRef: {name: nightly}}}"
 	otherKinds = append(otherKinds, restores...)
 	creations = append(creations, createCase{"begins with a restore", lines("bootstrap: {restore: r}"), nil},
 		createCase{"begins with nothing", lines("bootstrap: {}"), lines("spec.bootstrap.restore", "Required value")})

@@ -54,7 +54,7 @@ func manifest(t *testing.T, lines ...string) *unstructured.Unstructured {
 }
 
 // minimalSpecs holds the minimal valid spec of each kind.
-var smallest = map[string]string{
+var minimalSpecs = map[string]string{
 	"MetaStoreCluster": "{replicas: 3, storage: {size: 1Gi}}",
 }
 
@@ -62,7 +62,7 @@ var smallest = map[string]string{
 func manifestOf(t *testing.T, kind string, lines ...string) *unstructured.Unstructured {
 	t.Helper()
 	o := &unstructured.Unstructured{}
-	base := fmt.Sprintf("{apiVersion: metastore.io/v1alpha1, kind: %s, metadata: {name: store, namespace: default}, spec: %s}", kind, smallest[kind])
+	base := fmt.Sprintf("{apiVersion: metastore.io/v1alpha1, kind: %s, metadata: {name: store, namespace: default}, spec: %s}", kind, minimalSpecs[kind])
 	if err := yaml.Unmarshal([]byte(base), &o.Object); err != nil {
 		t.Fatal(err)
 	}
@@ -98,14 +98,14 @@ func overlay(t *testing.T, o *unstructured.Unstructured, lines []string) {
 
 // ruleChecker compares the API server's responses with the expected ones. It records every rejection, to
 // verify that each rule is exercised.
-type judges struct{ refusals []string }
+type ruleChecker struct{ rejections []string }
 
 // expect requires no error if fragments is empty. Otherwise it requires an Invalid error whose message
 // contains every fragment.
-func (j *judges) judge(t *testing.T, err error, fragments []string) {
+func (j *ruleChecker) expect(t *testing.T, err error, fragments []string) {
 	t.Helper()
 	if err != nil {
-		j.refusals = append(j.refusals, err.Error())
+		j.rejections = append(j.rejections, err.Error())
 	}
 	if len(fragments) == 0 {
 		if err != nil {
@@ -126,11 +126,11 @@ func (j *judges) judge(t *testing.T, err error, fragments []string) {
 
 func TestRules(t *testing.T) {
 	c := startAPI(t)
-	j := &judges{}
+	j := &ruleChecker{}
 	t.Run("create", func(t *testing.T) {
 		for _, tc := range creations {
 			t.Run(tc.name, func(t *testing.T) {
-				j.judge(t, c.Create(context.Background(), manifest(t, tc.lines...), client.DryRunAll), tc.refusal)
+				j.expect(t, c.Create(context.Background(), manifest(t, tc.lines...), client.DryRunAll), tc.wantErr)
 			})
 		}
 	})
@@ -150,11 +150,11 @@ func TestRules(t *testing.T) {
 	t.Run("nothing is added to the spec but the engine", func(t *testing.T) { defaults(t, c) })
 	t.Run("samples", func(t *testing.T) { samples(t, c) })
 	t.Run("install", func(t *testing.T) { install(t, c) })
-	t.Run("every rule was broken once", func(t *testing.T) { j.complete(t) })
+	t.Run("every rule was broken once", func(t *testing.T) { j.checkCoverage(t) })
 }
 
 // checkCoverage checks that every rule in the CRDs has rejected at least one object.
-func (j *judges) complete(t *testing.T) {
+func (j *ruleChecker) checkCoverage(t *testing.T) {
 	var rules []string
 	for _, file := range manifests(t, "crd") {
 		for _, crd := range read(t, file) {
@@ -167,7 +167,7 @@ func (j *judges) complete(t *testing.T) {
 	for _, rule := range rules {
 		sentence, _, _ := strings.Cut(strings.TrimPrefix(rule, "'"), "'.format(")
 		said := regexp.MustCompile(strings.ReplaceAll(regexp.QuoteMeta(sentence), "%s", ".*"))
-		if !slices.ContainsFunc(j.refusals, said.MatchString) {
+		if !slices.ContainsFunc(j.rejections, said.MatchString) {
 			t.Errorf("no case breaks the rule that says %q", sentence)
 		}
 	}
@@ -192,7 +192,7 @@ func messages(node any) []string {
 	return out
 }
 
-func (j *judges) update(t *testing.T, c client.Client, name string, tc updateCase) {
+func (j *ruleChecker) update(t *testing.T, c client.Client, name string, tc updateCase) {
 	ctx := context.Background()
 	o := manifest(t, tc.before...)
 	o.SetName(name)
@@ -200,11 +200,11 @@ func (j *judges) update(t *testing.T, c client.Client, name string, tc updateCas
 		t.Fatal(err)
 	}
 	overlay(t, o, tc.change)
-	j.judge(t, c.Update(ctx, o, client.DryRunAll), tc.refusal)
+	j.expect(t, c.Update(ctx, o, client.DryRunAll), tc.wantErr)
 }
 
 // scale tests the scale subresource, which kubectl scale and autoscalers use.
-func (j *judges) scale(t *testing.T, c client.Client) {
+func (j *ruleChecker) scale(t *testing.T, c client.Client) {
 	ctx := context.Background()
 	o := manifest(t)
 	o.SetName("scaled")
@@ -221,7 +221,7 @@ func (j *judges) scale(t *testing.T, c client.Client) {
 			"metadata": map[string]any{"name": o.GetName(), "namespace": o.GetNamespace()},
 			"spec":     map[string]any{"replicas": replicas},
 		}}
-		j.judge(t, c.SubResource("scale").Update(ctx, o.DeepCopy(), client.WithSubResourceBody(body)), refusal)
+		j.expect(t, c.SubResource("scale").Update(ctx, o.DeepCopy(), client.WithSubResourceBody(body)), refusal)
 	}
 	if err := c.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
 		t.Fatal(err)
@@ -232,7 +232,7 @@ func (j *judges) scale(t *testing.T, c client.Client) {
 }
 
 // versions tests version changes of a cluster whose members run 1.4.2.
-func (j *judges) versions(t *testing.T, c client.Client) {
+func (j *ruleChecker) versions(t *testing.T, c client.Client) {
 	ctx := context.Background()
 	for i, tc := range []struct{ from, to, refusal string }{
 		{from: "1.4.2", to: "1.4.7"},
@@ -261,10 +261,10 @@ func (j *judges) versions(t *testing.T, c client.Client) {
 			if tc.refusal != "" {
 				refusal = lines("spec.version", tc.refusal)
 			}
-			j.judge(t, c.Update(ctx, o), refusal)
+			j.expect(t, c.Update(ctx, o), refusal)
 			if tc.refusal == "" { // the operator must still be able to report the status
 				o.Object["status"] = map[string]any{"version": "1.9.0"}
-				j.judge(t, c.Status().Update(ctx, o), nil)
+				j.expect(t, c.Status().Update(ctx, o), nil)
 			}
 		})
 	}
@@ -313,9 +313,9 @@ func install(t *testing.T, c client.Client) {
 }
 
 // manifests returns the files listed in the kustomization of a directory under config.
-func manifests(t *testing.T, folder string) []string {
+func manifests(t *testing.T, subdir string) []string {
 	t.Helper()
-	dir := filepath.Join("..", "..", "config", folder)
+	dir := filepath.Join("..", "..", "config", subdir)
 	text, err := os.ReadFile(filepath.Join(dir, "kustomization.yaml"))
 	if err != nil {
 		t.Fatal(err)

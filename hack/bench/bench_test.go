@@ -23,7 +23,7 @@ func testRuns(perSecond ...float64) (list []report) {
 
 func TestMediansAndRatios(t *testing.T) {
 	r := results{Settings: settings{Rounds: 3, Engines: []string{"memory", "rocksdb"}}, Comparisons: []comparison{{
-		Workload: "put-64", Disk: diskTmpfs, Members: 1, Servers: []measured{
+		Workload: "put-64", Disk: diskTmpfs, Members: 1, Servers: []serverResults{
 			{Name: "etcd", Runs: testRuns(300, 100, 200)}, {Name: "metastore memory", Runs: testRuns(900, 700, 500, 100)}, {Name: "metastore rocksdb"},
 		},
 	}}}
@@ -42,11 +42,11 @@ func TestMediansAndRatios(t *testing.T) {
 	}
 }
 
-func TestWhatToMeasure(t *testing.T) {
-	if all, short := chosen("all"), chosen("short"); len(all) != len(workloads) || len(short) == 0 || len(short) >= len(all) {
+func TestFlagsAndWorkloadSelection(t *testing.T) {
+	if all, short := parseWorkloads("all"), parseWorkloads("short"); len(all) != len(workloads) || len(short) == 0 || len(short) >= len(all) {
 		t.Errorf("all %v, short %v", all, short)
 	}
-	if got := arguments("put-1"); !slices.Equal(got, []string{"bench", "put", "--in-flight=1"}) {
+	if got := workloadArgs("put-1"); !slices.Equal(got, []string{"bench", "put", "--in-flight=1"}) {
 		t.Errorf("got %v", got)
 	}
 	for flags, want := range map[string]string{
@@ -59,7 +59,7 @@ func TestWhatToMeasure(t *testing.T) {
 	}
 }
 
-func TestSectorsOfTheDevice(t *testing.T) {
+func TestSectorsWritten(t *testing.T) {
 	text := "   7       0 loop0 1 2 3 4 5 6 7 8 9 10 11\n 253       1 vda1 21 22 23 24 25 26 4711 28 29 30 31\n"
 	if n := sectorsWritten(text, "253", "1"); n != 4711 {
 		t.Errorf("got %v", n)

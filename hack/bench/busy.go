@@ -18,16 +18,16 @@ import (
 )
 
 const (
-	busyLists  = 4
-	leasedKeys = 1_000_000
+	concurrentListers = 4
+	leasedKeys        = 1_000_000
 	// phaseGap is the pause between two measured operations, so that one does not affect the results of the
 	// next.
-	apartTime = 2 * time.Second
+	phaseGap = 2 * time.Second
 )
 
 // measureHeavyOperations measures the maximum put latency during each operation that touches all of a million
 // keys.
-func busyStore(ctx context.Context, c *cluster) (figures []figure, err error) {
+func measureHeavyOperations(ctx context.Context, c *cluster) (figures []figure, err error) {
 	conn, err := c.members[0].dial()
 	if err != nil {
 		return nil, err
@@ -42,8 +42,8 @@ func busyStore(ctx context.Context, c *cluster) (figures []figure, err error) {
 		operation string
 		do        func() error
 	}{
-		{"nothing", func() error { time.Sleep(probeTime); return nil }},
-		{"clients that list all", func() error { return c.listWithoutEnd(ctx, all) }},
+		{"nothing", func() error { time.Sleep(probeDuration); return nil }},
+		{"clients that list all", func() error { return c.listRepeatedly(ctx, all) }},
 		{"a hash", func() error { _, err := maintenance.HashKV(ctx, &pb.HashKVRequest{}); return err }},
 		{"a snapshot", func() error { _, err := c.members[0].snapshot(ctx, io.Discard); return err }},
 		{"a defragmentation", func() error { _, err := maintenance.Defragment(ctx, &pb.DefragmentRequest{}); return err }},
@@ -54,7 +54,7 @@ func busyStore(ctx context.Context, c *cluster) (figures []figure, err error) {
 		}},
 		{"a write that lists all", func() error {
 			list := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: all}}
-			return c.withoutAnswer(func(kv pb.KVClient, o ...grpc.CallOption) error {
+			return c.withDiscardingClient(func(kv pb.KVClient, o ...grpc.CallOption) error {
 				_, err := kv.Txn(ctx, &pb.TxnRequest{Success: append(put, list)}, o...)
 				return err
 			})
@@ -77,15 +77,15 @@ func busyStore(ctx context.Context, c *cluster) (figures []figure, err error) {
 			return err
 		}},
 	} {
-		took, err := probeDuring(ctx, conn, grpc.EmptyCallOption{}, func() error {
-			time.Sleep(apartTime)
-			defer time.Sleep(apartTime)
+		putLatencies, err := probeDuring(ctx, conn, grpc.EmptyCallOption{}, func() error {
+			time.Sleep(phaseGap)
+			defer time.Sleep(phaseGap)
 			return work.do()
 		})
 		if err != nil {
 			return nil, fmt.Errorf("measure put latency during %s: %w", work.operation, err)
 		}
-		figures = append(figures, longest(work.operation, took))
+		figures = append(figures, maxLatencyFigure(work.operation, putLatencies))
 	}
 	return figures, nil
 }
@@ -106,36 +106,36 @@ func putLeased(ctx context.Context, conn *grpc.ClientConn, lease int64, keys int
 }
 
 // maxLatencyFigure returns the maximum put latency during an operation.
-func longest(beside string, took waits) figure {
-	return figure{"longest put beside " + beside, float64(took[len(took)-1].Microseconds()) / 1000, "ms"}
+func maxLatencyFigure(operation string, putLatencies latencies) figure {
+	return figure{"longest put beside " + operation, float64(putLatencies[len(putLatencies)-1].Microseconds()) / 1000, "ms"}
 }
 
 // discardCodec is a gRPC codec that discards responses. Decoding them would use client CPU time and delay the
 // measured puts.
-type unread struct{ encoding.CodecV2 }
+type discardCodec struct{ encoding.CodecV2 }
 
 // Unmarshal implements encoding.CodecV2.
-func (unread) Unmarshal(mem.BufferSlice, any) error { return nil }
+func (discardCodec) Unmarshal(mem.BufferSlice, any) error { return nil }
 
 // withDiscardingClient runs calls on a separate connection that discards all responses.
-func (c *cluster) withoutAnswer(calls func(pb.KVClient, ...grpc.CallOption) error) error {
+func (c *cluster) withDiscardingClient(calls func(pb.KVClient, ...grpc.CallOption) error) error {
 	conn, err := c.members[0].dial()
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	return calls(pb.NewKVClient(conn), grpc.MaxCallRecvMsgSize(1<<30), grpc.ForceCodecV2(unread{encoding.GetCodecV2(proto.Name)}))
+	return calls(pb.NewKVClient(conn), grpc.MaxCallRecvMsgSize(1<<30), grpc.ForceCodecV2(discardCodec{encoding.GetCodecV2(proto.Name)}))
 }
 
 // listRepeatedly lists the same range in a loop from concurrentListers clients, each with its own connection,
 // for probeDuration.
-func (c *cluster) listWithoutEnd(ctx context.Context, all *pb.RangeRequest) error {
-	ctx, cancel := context.WithTimeout(ctx, probeTime)
+func (c *cluster) listRepeatedly(ctx context.Context, all *pb.RangeRequest) error {
+	ctx, cancel := context.WithTimeout(ctx, probeDuration)
 	defer cancel()
-	failed := make(chan error, busyLists)
-	for range busyLists {
+	failed := make(chan error, concurrentListers)
+	for range concurrentListers {
 		go func() {
-			err := c.withoutAnswer(func(kv pb.KVClient, o ...grpc.CallOption) (err error) {
+			err := c.withDiscardingClient(func(kv pb.KVClient, o ...grpc.CallOption) (err error) {
 				for err == nil {
 					_, err = kv.Range(ctx, all, o...)
 				}
@@ -148,7 +148,7 @@ func (c *cluster) listWithoutEnd(ctx context.Context, all *pb.RangeRequest) erro
 		}()
 	}
 	var err error
-	for range busyLists {
+	for range concurrentListers {
 		err = errors.Join(err, <-failed)
 	}
 	return err

@@ -17,16 +17,16 @@ const (
 	hourOfChanges = 500 * 3600
 	// archiverCatchUpTime is how long the archiver gets to read the remaining changes. The archiver polls
 	// once per second.
-	followTime = 2 * time.Second
+	archiverCatchUpTime = 2 * time.Second
 	// archiverTrials is how many times each load runs on a pair of members, one of which has an archiver. The
 	// median of the trials is reported.
-	changesPairs = 7
+	archiverTrials = 7
 )
 
 // measureChangeArchive measures the CPU overhead of "metastore backup follow" on a member, and the time to
 // restore an hour of changes. etcd has no equivalent.
-func keptChanges(ctx context.Context, c *cluster) (figures []figure, err error) {
-	if !c.server.keyspaces {
+func measureChangeArchive(ctx context.Context, c *cluster) (figures []figure, err error) {
+	if !c.server.hasKeyspaces {
 		return nil, nil
 	}
 	if figures, err = c.restoreHour(ctx); err != nil {
@@ -40,15 +40,15 @@ func keptChanges(ctx context.Context, c *cluster) (figures []figure, err error) 
 		{"more with a follower, all that half a core takes", "0", true},
 		{"the same without a follower, as a control", "0", false},
 	} {
-		var without, ratios []float64
-		for i := range changesPairs {
-			micros, err := c.cpuOfPuts(ctx, load.rate, i%2, load.follows)
+		var baselines, ratios []float64
+		for i := range archiverTrials {
+			micros, err := c.measurePutCPU(ctx, load.rate, i%2, load.follows)
 			if err != nil {
 				return nil, err
 			}
-			without, ratios = append(without, micros[1-i%2]), append(ratios, micros[i%2]/micros[1-i%2])
+			baselines, ratios = append(baselines, micros[1-i%2]), append(ratios, micros[i%2]/micros[1-i%2])
 		}
-		figures = append(figures, figure{load.name, (middle(ratios) - 1) * 100, "%"}, figure{load.name + ", server CPU a put", middle(without), "µs"})
+		figures = append(figures, figure{load.name, (median(ratios) - 1) * 100, "%"}, figure{load.name + ", server CPU a put", median(baselines), "µs"})
 	}
 	return figures, nil
 }
@@ -58,7 +58,7 @@ func keptChanges(ctx context.Context, c *cluster) (figures []figure, err error) 
 //
 // Both clusters are loaded concurrently. In sequential runs, the noise would exceed the archiver's overhead:
 // the speed of a shared machine varies, and the archiver slows down the load generator that shares its core.
-func (c *cluster) cpuOfPuts(ctx context.Context, rate string, chosen int, follows bool) (micros [2]float64, err error) {
+func (c *cluster) measurePutCPU(ctx context.Context, rate string, archived int, withArchiver bool) (micros [2]float64, err error) {
 	var pair [2]*cluster
 	for i := range pair {
 		fresh := &cluster{settings: c.settings, server: c.server, dir: filepath.Join(c.dir, fmt.Sprint("fresh-", i))}
@@ -86,8 +86,8 @@ func (c *cluster) cpuOfPuts(ctx context.Context, rate string, chosen int, follow
 		loaders.Wait()
 		return errors.Join(errs[:]...)
 	}
-	if follows {
-		_, err = pair[chosen].follow(ctx, put)
+	if withArchiver {
+		_, err = pair[archived].withArchiver(ctx, put)
 	} else {
 		err = put()
 	}
@@ -97,9 +97,9 @@ func (c *cluster) cpuOfPuts(ctx context.Context, rate string, chosen int, follow
 // restoreHour archives an hour's worth of changes, written as fast as possible, and measures the time to
 // restore them.
 func (c *cluster) restoreHour(ctx context.Context) ([]figure, error) {
-	folder, err := c.follow(ctx, func() error {
+	dir, err := c.withArchiver(ctx, func() error {
 		_, err := c.put(ctx, fmt.Sprint("--count=", hourOfChanges), "--key-space=100000", "--duration=10m")
-		time.Sleep(followTime)
+		time.Sleep(archiverCatchUpTime)
 		return err
 	})
 	if err != nil {
@@ -107,39 +107,39 @@ func (c *cluster) restoreHour(ctx context.Context) ([]figure, error) {
 	}
 	stop(c.members) // free their CPU time for the measurement
 	engine := strings.TrimPrefix(c.server.name, "metastore ")
-	began := time.Now()
-	restore := []string{c.MetaStore, "backup", "restore", "changes", fmt.Sprint("--until-revision=", hourOfChanges), "--from=" + folder,
+	start := time.Now()
+	restore := []string{c.MetaStore, "backup", "restore", "changes", fmt.Sprint("--until-revision=", hourOfChanges), "--from=" + dir,
 		"--storage-engine=" + engine, "--data-dir=" + filepath.Join(c.dir, "restored")}
 	if out, err := command(ctx, c.Pin, serverCore, restore).CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("restore an hour of changes: %w\n%s", err, out)
 	}
-	return []figure{{"restore of an hour of changes", time.Since(began).Seconds(), "s"}}, nil
+	return []figure{{"restore of an hour of changes", time.Since(start).Seconds(), "s"}}, nil
 }
 
 // withArchiver archives the cluster's changes while do runs, and returns the new directory that holds the
 // archive.
-func (c *cluster) follow(ctx context.Context, do func() error) (folder string, err error) {
-	if folder, err = os.MkdirTemp(c.dir, "changes-"); err != nil {
+func (c *cluster) withArchiver(ctx context.Context, do func() error) (dir string, err error) {
+	if dir, err = os.MkdirTemp(c.dir, "changes-"); err != nil {
 		return "", err
 	}
-	follower := &member{ended: make(chan struct{}), cmd: command(ctx, c.Pin, loaderCore,
-		[]string{c.MetaStore, "backup", "follow", "changes", "--to=" + folder, "--endpoints=http://" + c.members[0].client})}
-	if err := follower.run(folder + ".log"); err != nil {
+	archiver := &member{exited: make(chan struct{}), cmd: command(ctx, c.Pin, loaderCore,
+		[]string{c.MetaStore, "backup", "follow", "changes", "--to=" + dir, "--endpoints=http://" + c.members[0].clientAddr})}
+	if err := archiver.run(dir + ".log"); err != nil {
 		return "", err
 	}
 	err = do()
-	_ = follower.cmd.Process.Signal(syscall.SIGTERM) // the process may already have exited
-	<-follower.ended
-	if !follower.cmd.ProcessState.Success() {
-		text, readErr := os.ReadFile(folder + ".log")
+	_ = archiver.cmd.Process.Signal(syscall.SIGTERM) // the process may already have exited
+	<-archiver.exited
+	if !archiver.cmd.ProcessState.Success() {
+		text, readErr := os.ReadFile(dir + ".log")
 		return "", errors.Join(err, readErr, fmt.Errorf("the archiver failed: %s", text))
 	}
 	// The archiver also exits successfully if it never reached a member, so verify the archive.
-	verify := []string{c.MetaStore, "backup", "verify", "changes", "--from=" + folder}
+	verify := []string{c.MetaStore, "backup", "verify", "changes", "--from=" + dir}
 	if out, verifyErr := command(ctx, c.Pin, loaderCore, verify).CombinedOutput(); verifyErr != nil {
 		return "", errors.Join(err, fmt.Errorf("verify the change archive: %w\n%s", verifyErr, out))
 	}
-	return folder, err
+	return dir, err
 }
 
 // put runs the load generator's put scenario with additional flags.

@@ -15,49 +15,49 @@ import (
 
 // costSampleSize is the number of connections, streams or watchers that are opened to measure the average
 // cost of one.
-const costsOf = 1000
+const costSampleSize = 1000
 
 // quiesceTime is how long a server stays idle before its memory is read, so that it can finish setting up
 // connections.
-const restTime = time.Second
+const quiesceTime = time.Second
 
 // measureConnectionCosts measures the memory (heap and stacks) and goroutines that a member needs per idle
 // connection, stream and watcher.
-func costs(ctx context.Context, c *cluster) ([]figure, error) {
+func measureConnectionCosts(ctx context.Context, c *cluster) ([]figure, error) {
 	m := c.members[0]
 	var figures []figure
 	for _, kind := range []struct {
 		name string
-		open func(context.Context, *member) (end func() error, err error)
+		open func(context.Context, *member) (closeAll func() error, err error)
 	}{{"connection", openConnections}, {"stream", openStreams}, {"watcher", openWatchers}} {
-		before, err := m.holds(ctx)
+		before, err := m.readRuntimeStats(ctx)
 		if err != nil {
 			return nil, err
 		}
 		ctx, cancel := context.WithCancel(ctx)
-		end, err := kind.open(ctx, m)
+		closeAll, err := kind.open(ctx, m)
 		if err != nil {
 			cancel()
 			return nil, fmt.Errorf("open a %s: %w", kind.name, err)
 		}
-		after, err := m.holds(ctx)
+		after, err := m.readRuntimeStats(ctx)
 		cancel()
-		if err := errors.Join(err, end()); err != nil {
+		if err := errors.Join(err, closeAll()); err != nil {
 			return nil, err
 		}
 		figures = append(figures,
-			figure{"a " + kind.name + " holds", (after.bytes - before.bytes) / costsOf, "B"},
-			figure{"a " + kind.name + " has", (after.goroutines - before.goroutines) / costsOf, "goroutines"})
+			figure{"a " + kind.name + " holds", (after.bytes - before.bytes) / costSampleSize, "B"},
+			figure{"a " + kind.name + " has", (after.goroutines - before.goroutines) / costSampleSize, "goroutines"})
 	}
 	return figures, nil
 }
 
 // runtimeStats holds a process's heap and stack memory and its goroutine count.
-type holdings struct{ bytes, goroutines float64 }
+type runtimeStats struct{ bytes, goroutines float64 }
 
 // readRuntimeStats forces a garbage collection in the member, and then reads its Go runtime metrics.
-func (m *member) holds(ctx context.Context) (h holdings, err error) {
-	time.Sleep(restTime)
+func (m *member) readRuntimeStats(ctx context.Context) (h runtimeStats, err error) {
+	time.Sleep(quiesceTime)
 	if err := m.get(ctx, "/debug/pprof/heap?gc=1", func(string) {}); err != nil {
 		return h, err
 	}
@@ -81,22 +81,22 @@ func (m *member) holds(ctx context.Context) (h holdings, err error) {
 }
 
 // get fetches an HTTP path from the member and calls onLine for each line of the response.
-func (m *member) get(ctx context.Context, path string, each func(line string)) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.client+path, nil)
+func (m *member) get(ctx context.Context, path string, onLine func(line string)) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.clientAddr+path, nil)
 	if err != nil {
 		return err
 	}
-	reply, err := http.DefaultClient.Do(request)
+	resp, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return err
 	}
-	defer reply.Body.Close()
-	if reply.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: %s", path, reply.Status)
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s: %s", path, resp.Status)
 	}
-	text, err := io.ReadAll(reply.Body)
+	text, err := io.ReadAll(resp.Body)
 	for line := range strings.Lines(string(text)) {
-		each(line)
+		onLine(line)
 	}
 	return err
 }
@@ -104,23 +104,23 @@ func (m *member) get(ctx context.Context, path string, each func(line string)) e
 // openConnections opens connections and sends one request on each.
 func openConnections(ctx context.Context, m *member) (func() error, error) {
 	var conns []*grpc.ClientConn
-	end := func() (err error) {
+	closeAll := func() (err error) {
 		for _, c := range conns {
 			err = errors.Join(err, c.Close())
 		}
 		return err
 	}
-	for range costsOf {
+	for range costSampleSize {
 		conn, err := m.dial()
 		if err != nil {
-			return nil, errors.Join(err, end())
+			return nil, errors.Join(err, closeAll())
 		}
 		conns = append(conns, conn)
 		if _, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("x")}); err != nil {
-			return nil, errors.Join(err, end())
+			return nil, errors.Join(err, closeAll())
 		}
 	}
-	return end, nil
+	return closeAll, nil
 }
 
 // openStreams opens streams on a single connection, with one watcher each.
@@ -129,7 +129,7 @@ func openStreams(ctx context.Context, m *member) (func() error, error) {
 	if err != nil {
 		return nil, err
 	}
-	for range costsOf {
+	for range costSampleSize {
 		s, err := pb.NewWatchClient(conn).Watch(ctx)
 		if err == nil {
 			err = watchOne(s, 1)
@@ -148,7 +148,7 @@ func openWatchers(ctx context.Context, m *member) (func() error, error) {
 		return nil, err
 	}
 	s, err := pb.NewWatchClient(conn).Watch(ctx)
-	for i := 0; i < costsOf && err == nil; i++ {
+	for i := 0; i < costSampleSize && err == nil; i++ {
 		err = watchOne(s, i)
 	}
 	if err != nil {
@@ -167,9 +167,9 @@ func createWatch(s pb.Watch_WatchClient, create *pb.WatchCreateRequest) error {
 	if err := s.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}); err != nil {
 		return err
 	}
-	reply, err := s.Recv()
-	if err == nil && !reply.Created {
-		err = fmt.Errorf("the watcher was not created: %v", reply)
+	resp, err := s.Recv()
+	if err == nil && !resp.Created {
+		err = fmt.Errorf("the watcher was not created: %v", resp)
 	}
 	return err
 }

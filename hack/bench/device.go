@@ -14,7 +14,7 @@ const sectorBytes = 512 // /proc/diskstats uses this unit regardless of the devi
 //
 // Linux's per-process I/O counters are not used because they overcount: rewriting a few bytes of a page is
 // charged for all pages that the page cache manages as one unit, which was 256 kB per put.
-func deviceWritten(dir string) (float64, error) {
+func deviceBytesWritten(dir string) (float64, error) {
 	info, err := os.Stat(dir)
 	if err != nil {
 		return 0, err

@@ -16,9 +16,9 @@ import (
 const (
 	// failoverPutInterval is the interval between puts during a failover, and therefore the resolution of the
 	// measured outage.
-	putEvery = 5 * time.Millisecond
+	failoverPutInterval = 5 * time.Millisecond
 	// failoverTimeout is the maximum time allowed to elect a new leader.
-	failoverLimit = 15 * time.Second
+	failoverTimeout = 15 * time.Second
 	// settleTime is how long puts continue after they succeed again, so that a second outage is also
 	// measured.
 	settleTime = time.Second
@@ -27,32 +27,32 @@ const (
 // measureFailover kills the leader with SIGKILL, and then stops the next leader gracefully with SIGTERM,
 // while sending puts to the other members. For each case it returns the longest gap between acknowledged
 // puts.
-func failover(ctx context.Context, c *cluster) ([]figure, error) {
+func measureFailover(ctx context.Context, c *cluster) ([]figure, error) {
 	members := c.members
 	if len(members) < 3 {
 		return nil, fmt.Errorf("the failover workload needs 3 members, got %d", len(members))
 	}
 	var figures []figure
 	for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM} {
-		leader, others, err := leading(ctx, members)
+		leader, others, err := findLeader(ctx, members)
 		if err != nil {
 			return nil, err
 		}
-		took, err := outage(ctx, others, func() error { return leader.cmd.Process.Signal(signal) })
+		downtime, err := measureOutage(ctx, others, func() error { return leader.cmd.Process.Signal(signal) })
 		if err != nil {
 			return nil, fmt.Errorf("signal %q: %w", signal, err)
 		}
-		figures = append(figures, figure{fmt.Sprintf("outage when the leader is %s", signal), float64(took.Microseconds()) / 1000, "ms"})
-		<-leader.ended
-		if err := errors.Join(leader.again(), leader.waitHealthy(ctx)); err != nil {
+		figures = append(figures, figure{fmt.Sprintf("outage when the leader is %s", signal), float64(downtime.Microseconds()) / 1000, "ms"})
+		<-leader.exited
+		if err := errors.Join(leader.restart(), leader.waitHealthy(ctx)); err != nil {
 			return nil, err
 		}
 	}
 	return figures, nil
 }
 
-// findLeader returns the leader and the other members.
-func leading(ctx context.Context, members []*member) (leader *member, others []*member, err error) {
+// discoverLeader returns the leader and the other members.
+func findLeader(ctx context.Context, members []*member) (leader *member, others []*member, err error) {
 	for _, m := range members {
 		conn, err := m.dial()
 		if err != nil {
@@ -75,12 +75,12 @@ func leading(ctx context.Context, members []*member) (leader *member, others []*
 }
 
 func (m *member) dial() (*grpc.ClientConn, error) {
-	return grpc.NewClient("passthrough:///"+m.client, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	return grpc.NewClient("passthrough:///"+m.clientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 }
 
 // measureOutage calls disrupt, and returns the longest gap between two acknowledged puts afterwards.
-func outage(ctx context.Context, members []*member, deed func() error) (longest time.Duration, err error) {
-	ctx, cancel := context.WithTimeout(ctx, failoverLimit)
+func measureOutage(ctx context.Context, members []*member, disrupt func() error) (longest time.Duration, err error) {
+	ctx, cancel := context.WithTimeout(ctx, failoverTimeout)
 	defer cancel()
 	var kvs []pb.KVClient
 	for _, m := range members {
@@ -94,16 +94,16 @@ func outage(ctx context.Context, members []*member, deed func() error) (longest 
 			return 0, err
 		}
 	}
-	if err := deed(); err != nil {
+	if err := disrupt(); err != nil {
 		return 0, err
 	}
-	acked := make(chan time.Time, failoverLimit/putEvery)
+	acked := make(chan time.Time, failoverTimeout/failoverPutInterval)
 	var puts sync.WaitGroup
 	defer puts.Wait()
 	defer cancel()
 	last, settled := time.Now(), (<-chan time.Time)(nil)
-	began := last
-	tick := time.NewTicker(putEvery)
+	start := last
+	tick := time.NewTicker(failoverPutInterval)
 	defer tick.Stop()
 	for n := 0; ; n++ {
 		select {
@@ -116,7 +116,7 @@ func outage(ctx context.Context, members []*member, deed func() error) (longest 
 		case at := <-acked:
 			longest, last = max(longest, at.Sub(last)), at
 			// The leader may acknowledge a few more puts after it receives the signal.
-			if settled == nil || longest == at.Sub(began) {
+			if settled == nil || longest == at.Sub(start) {
 				settled = time.After(settleTime)
 			}
 		case <-settled:

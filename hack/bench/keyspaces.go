@@ -17,23 +17,23 @@ import (
 const keyspaceDomain = "stores.test"
 
 const (
-	idleCount = 1000
-	idleKeys  = 100
-	idleTime  = 20 * time.Second
+	idleKeyspaceCount = 1000
+	idleKeys          = 100
+	idleTime          = 20 * time.Second
 )
 
 // inKeyspace returns a call option that routes a request to the named keyspace. With etcd, all tenants share
 // a single store.
-func (c *cluster) inStore(name string) grpc.CallOption {
-	if c.server.keyspaces {
+func (c *cluster) inKeyspace(name string) grpc.CallOption {
+	if c.server.hasKeyspaces {
 		return grpc.CallAuthority(name + "." + keyspaceDomain)
 	}
 	return grpc.EmptyCallOption{}
 }
 
 // createKeyspace creates a keyspace. It does nothing for etcd.
-func (c *cluster) create(ctx context.Context, conn *grpc.ClientConn, name string) error {
-	if !c.server.keyspaces {
+func (c *cluster) createKeyspace(ctx context.Context, conn *grpc.ClientConn, name string) error {
+	if !c.server.hasKeyspaces {
 		return nil
 	}
 	_, err := metastorepb.NewKeyspacesClient(conn).Create(ctx, &metastorepb.KeyspaceCreateRequest{Name: name})
@@ -42,22 +42,22 @@ func (c *cluster) create(ctx context.Context, conn *grpc.ClientConn, name string
 
 // measureIdleStores measures the cost of an idle, isolated store with a few keys. For MetaStore that is one
 // of many keyspaces in a member; for etcd it is a separate process.
-func idleStores(ctx context.Context, c *cluster) ([]figure, error) {
-	m, count := c.members[0], idleCount
-	var before rest
-	if c.server.keyspaces {
+func measureIdleStores(ctx context.Context, c *cluster) ([]figure, error) {
+	m, count := c.members[0], idleKeyspaceCount
+	var before idleUsage
+	if c.server.hasKeyspaces {
 		var err error
-		if before, err = m.atRest(ctx); err != nil {
+		if before, err = m.measureIdleUsage(ctx); err != nil {
 			return nil, err
 		}
 	} else {
 		count = 1
-		more, err := c.server.start(ctx, 1, filepath.Join(c.dir, "store"), c.Pin)
-		defer func() { stop(more) }()
+		extraMembers, err := c.server.start(ctx, 1, filepath.Join(c.dir, "store"), c.Pin)
+		defer func() { stop(extraMembers) }()
 		if err != nil {
 			return nil, err
 		}
-		m = more[0]
+		m = extraMembers[0]
 	}
 	conn, err := m.dial()
 	if err != nil {
@@ -65,54 +65,54 @@ func idleStores(ctx context.Context, c *cluster) ([]figure, error) {
 	}
 	defer conn.Close()
 	for i := range count {
-		if err := c.create(ctx, conn, fmt.Sprint("idle-", i)); err != nil {
+		if err := c.createKeyspace(ctx, conn, fmt.Sprint("idle-", i)); err != nil {
 			return nil, err
 		}
 	}
-	_, created, err := m.usage()
+	_, cpuAfterCreate, err := m.usage()
 	if err != nil {
 		return nil, err
 	}
 	for i := range count {
-		if err := fillStore(ctx, conn, c.inStore(fmt.Sprint("idle-", i))); err != nil {
+		if err := fillStore(ctx, conn, c.inKeyspace(fmt.Sprint("idle-", i))); err != nil {
 			return nil, err
 		}
 	}
-	after, err := m.atRest(ctx)
+	after, err := m.measureIdleUsage(ctx)
 	if err != nil {
 		return nil, err
 	}
 	n := float64(count)
 	return []figure{
-		{"an idle store holds", (after.bytes - before.bytes) / n / 1e6, "MB"},
-		{"an idle store takes", (after.load - before.load) / n * 100, "% of a core"},
-		{"a new store takes", (created - before.cpu) / n * 1000, "ms of CPU"},
+		{"an idle store holds", (after.rssBytes - before.rssBytes) / n / 1e6, "MB"},
+		{"an idle store takes", (after.cpuUtilization - before.cpuUtilization) / n * 100, "% of a core"},
+		{"a new store takes", (cpuAfterCreate - before.cpuSeconds) / n * 1000, "ms of CPU"},
 		{"stores", n, "in the process"},
 	}, nil
 }
 
 // idleUsage is the resource usage of an idle process.
-type rest struct{ bytes, load, cpu float64 }
+type idleUsage struct{ rssBytes, cpuUtilization, cpuSeconds float64 }
 
 // measureIdleUsage forces a garbage collection, and then measures the member's resource usage over idleTime.
-func (m *member) atRest(ctx context.Context) (r rest, err error) {
-	if _, err := m.holds(ctx); err != nil {
+func (m *member) measureIdleUsage(ctx context.Context) (r idleUsage, err error) {
+	if _, err := m.readRuntimeStats(ctx); err != nil {
 		return r, err
 	}
-	time.Sleep(returnTime)
+	time.Sleep(memoryReleaseTime)
 	_, before, err1 := m.usage()
 	time.Sleep(idleTime)
 	bytes, after, err2 := m.usage()
-	return rest{bytes, (after - before) / idleTime.Seconds(), after}, errors.Join(err1, err2)
+	return idleUsage{bytes, (after - before) / idleTime.Seconds(), after}, errors.Join(err1, err2)
 }
 
 // fillStore puts idleKeys keys with 32-byte names and 256-byte values.
-func fillStore(ctx context.Context, conn *grpc.ClientConn, in grpc.CallOption) error {
+func fillStore(ctx context.Context, conn *grpc.ClientConn, route grpc.CallOption) error {
 	txn := &pb.TxnRequest{}
 	for i := range idleKeys {
 		put := &pb.PutRequest{Key: fmt.Appendf(nil, "key-%028d", i), Value: make([]byte, 256)}
 		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 	}
-	_, err := pb.NewKVClient(conn).Txn(ctx, txn, in)
+	_, err := pb.NewKVClient(conn).Txn(ctx, txn, route)
 	return err
 }

@@ -20,19 +20,19 @@ import (
 
 // settings holds the command-line options. The exported fields are recorded in the results file.
 type settings struct {
-	Etcd       string   `json:"etcd"`
-	MetaStore  string   `json:"metastore"`
-	Bare       string   `json:"bare,omitempty"`
-	Engines    []string `json:"engines"`
-	Workloads  []string `json:"workloads"`
-	Rounds     int      `json:"rounds"`
-	Seconds    float64  `json:"seconds"` // the duration of one run
-	Members    []int    `json:"members"`
-	Disks      []string `json:"disks"`
-	Client     string   `json:"client"`
-	Pin        bool     `json:"pin"`
-	diskFolder string
-	out        string
+	Etcd      string   `json:"etcd"`
+	MetaStore string   `json:"metastore"`
+	Bare      string   `json:"bare,omitempty"`
+	Engines   []string `json:"engines"`
+	Workloads []string `json:"workloads"`
+	Rounds    int      `json:"rounds"`
+	Seconds   float64  `json:"seconds"` // the duration of one run
+	Members   []int    `json:"members"`
+	Disks     []string `json:"disks"`
+	Client    string   `json:"client"`
+	Pin       bool     `json:"pin"`
+	diskDir   string
+	outDir    string
 }
 
 // Values of the -disk flag.
@@ -70,50 +70,50 @@ func parse(args []string) (s settings, err error) {
 	disks := fs.String("disk", diskTmpfs, diskTmpfs+", "+diskReal+" or both")
 	fs.StringVar(&s.Client, "client", "lean", "lean or grpc")
 	fs.BoolVar(&s.Pin, "pin", false, "pin the servers to core 0 and the load generator to core 1")
-	fs.StringVar(&s.diskFolder, "disk-folder", "dist/bench", "parent of the data directories with -disk="+diskReal)
-	fs.StringVar(&s.out, "out", "dist/bench", "directory for the results")
+	fs.StringVar(&s.diskDir, "disk-folder", "dist/bench", "parent of the data directories with -disk="+diskReal)
+	fs.StringVar(&s.outDir, "out", "dist/bench", "directory for the results")
 	if err := fs.Parse(args); err != nil {
 		return s, err
 	}
-	s.Engines, s.Disks, s.Workloads = strings.Split(*engines, ","), strings.Split(*disks, ","), chosen(*names)
+	s.Engines, s.Disks, s.Workloads = strings.Split(*engines, ","), strings.Split(*disks, ","), parseWorkloads(*names)
 	for m := range strings.SplitSeq(*members, ",") {
 		n, _ := strconv.Atoi(m) // a parse error yields 0, which validate rejects
 		s.Members = append(s.Members, n)
 	}
-	return s, s.check()
+	return s, s.validate()
 }
 
-func (s *settings) check() error {
-	refuse := func(flag string, value any, allowed string) error {
+func (s *settings) validate() error {
+	invalid := func(flag string, value any, allowed string) error {
 		return fmt.Errorf("-%s=%v is not valid: must be %s", flag, value, allowed)
 	}
 	for _, m := range s.Members {
 		if m != 1 && m != 3 {
-			return refuse("members", m, "1, 3 or 1,3")
+			return invalid("members", m, "1, 3 or 1,3")
 		}
 	}
 	for _, d := range s.Disks {
 		if d != diskTmpfs && d != diskReal {
-			return refuse("disk", d, diskTmpfs+", "+diskReal+" or both, separated by a comma")
+			return invalid("disk", d, diskTmpfs+", "+diskReal+" or both, separated by a comma")
 		}
 	}
 	for _, e := range s.Engines {
 		if e != "rocksdb" && e != "memory" {
-			return refuse("engine", e, "rocksdb, memory or both, separated by a comma")
+			return invalid("engine", e, "rocksdb, memory or both, separated by a comma")
 		}
 	}
 	for _, w := range s.Workloads {
 		if !slices.Contains(workloadNames(false), w) {
-			return refuse("workload", w, "short, all, or a comma-separated list of: "+strings.Join(workloadNames(false), ","))
+			return invalid("workload", w, "short, all, or a comma-separated list of: "+strings.Join(workloadNames(false), ","))
 		}
 	}
 	switch {
 	case s.Rounds < 1:
-		return refuse("rounds", s.Rounds, "1 or more")
+		return invalid("rounds", s.Rounds, "1 or more")
 	case s.Seconds < 0.1:
-		return refuse("seconds", s.Seconds, "0.1 or more")
+		return invalid("seconds", s.Seconds, "0.1 or more")
 	case s.Client != "lean" && s.Client != "grpc":
-		return refuse("client", s.Client, "lean or grpc")
+		return invalid("client", s.Client, "lean or grpc")
 	}
 	for _, binary := range []string{s.Etcd, s.MetaStore} {
 		if _, err := exec.LookPath(binary); err != nil {
@@ -131,7 +131,7 @@ func (s *settings) servers(workload string) []server {
 		if strings.HasPrefix(workload, "keyspaces-") {
 			flags = append(flags, "--keyspace-domain="+keyspaceDomain)
 		}
-		list = append(list, server{name: "metastore " + e, binary: s.MetaStore, flags: flags, keyspaces: true})
+		list = append(list, server{name: "metastore " + e, binary: s.MetaStore, flags: flags, hasKeyspaces: true})
 	}
 	if s.Bare != "" && strings.HasPrefix(workload, "put-") {
 		list = append(list, server{name: "grpc-go alone", binary: s.Bare})
@@ -142,7 +142,7 @@ func (s *settings) servers(workload string) []server {
 // run runs every combination of disk, cluster size and workload. A failure does not stop the remaining runs.
 func run(ctx context.Context, s settings) error {
 	results := &results{Began: time.Now().UTC(), Settings: s}
-	if err := os.MkdirAll(s.out, 0o755); err != nil {
+	if err := os.MkdirAll(s.outDir, 0o755); err != nil {
 		return err
 	}
 	var failures []error
@@ -152,21 +152,21 @@ func run(ctx context.Context, s settings) error {
 				c := comparison{Disk: disk, Members: members, Workload: w}
 				failures = append(failures, s.compare(ctx, &c))
 				if ctx.Err() != nil {
-					return errors.Join(results.write(s.out), ctx.Err())
+					return errors.Join(results.write(s.outDir), ctx.Err())
 				}
 				results.Comparisons = append(results.Comparisons, c)
 			}
 		}
 	}
-	return errors.Join(append(failures, results.print(os.Stdout), results.write(s.out))...)
+	return errors.Join(append(failures, results.print(os.Stdout), results.write(s.outDir))...)
 }
 
 // compare runs one workload on all servers for s.Rounds rounds, rotating the order of the servers in each
 // round.
 func (s *settings) compare(ctx context.Context, c *comparison) error {
 	servers := s.servers(c.Workload)
-	for _, one := range servers {
-		c.Servers = append(c.Servers, measured{Name: one.name})
+	for _, srv := range servers {
+		c.Servers = append(c.Servers, serverResults{Name: srv.name})
 	}
 	var failures []error
 	for round := range s.Rounds {
@@ -184,7 +184,7 @@ func (s *settings) compare(ctx context.Context, c *comparison) error {
 			}
 			c.Servers[at].Runs = append(c.Servers[at].Runs, *r)
 			fmt.Fprintf(os.Stderr, "%s, %s, members %d, round %d of %d: %-18s %9.0f/s p99 %s CPU %s per operation\n",
-				c.Workload, c.Disk, c.Members, round+1, s.Rounds, servers[at].name, r.Total.PerSecond, micros(r.Total.P99), micros(r.Server.CPU))
+				c.Workload, c.Disk, c.Members, round+1, s.Rounds, servers[at].name, r.Total.PerSecond, formatMicros(r.Total.P99), formatMicros(r.Server.CPU))
 		}
 	}
 	return errors.Join(failures...)

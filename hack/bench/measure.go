@@ -42,8 +42,8 @@ type cluster struct {
 }
 
 // measure runs a workload once on a new cluster.
-func (s *settings) measure(ctx context.Context, one server, c comparison) (r *report, err error) {
-	parent := s.diskFolder
+func (s *settings) measure(ctx context.Context, srv server, c comparison) (r *report, err error) {
+	parent := s.diskDir
 	if c.Disk == diskTmpfs {
 		parent = "/dev/shm"
 	}
@@ -52,32 +52,32 @@ func (s *settings) measure(ctx context.Context, one server, c comparison) (r *re
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	members, err := one.start(ctx, c.Members, dir, s.Pin)
+	members, err := srv.start(ctx, c.Members, dir, s.Pin)
 	defer func() { stop(members) }() // runs before the directory is removed
 	if err != nil {
 		return nil, err
 	}
-	before, err := deviceWritten(dir)
+	before, err := deviceBytesWritten(dir)
 	if err != nil {
 		return nil, err
 	}
-	if r, err = s.load(ctx, members, arguments(c.Workload), dir); err != nil {
+	if r, err = s.load(ctx, members, workloadArgs(c.Workload), dir); err != nil {
 		return nil, err
 	}
-	after, err := deviceWritten(dir)
+	after, err := deviceBytesWritten(dir)
 	if err != nil {
 		return nil, err
 	}
 	r.WrittenBytes = after - before
-	if then := behind(c.Workload); then != nil {
-		figures, err := then(ctx, &cluster{settings: s, server: one, members: members, dir: dir})
+	if measureExtra := extraMeasurement(c.Workload); measureExtra != nil {
+		figures, err := measureExtra(ctx, &cluster{settings: s, server: srv, members: members, dir: dir})
 		if err != nil {
 			return nil, fmt.Errorf("measure after the load phase: %w", err)
 		}
 		r.Figures = append(r.Figures, figures...)
 	}
 	for _, m := range members {
-		r.DataBytes += float64(folderBytes(m.dir))
+		r.DataBytes += float64(diskUsageBytes(m.dir))
 	}
 	return r, nil
 }
@@ -86,7 +86,7 @@ func (s *settings) measure(ctx context.Context, one server, c comparison) (r *re
 func (s *settings) load(ctx context.Context, members []*member, args []string, dir string) (*report, error) {
 	var endpoints, pids []string
 	for _, m := range members {
-		endpoints = append(endpoints, m.client)
+		endpoints = append(endpoints, m.clientAddr)
 		pids = append(pids, fmt.Sprint(m.cmd.Process.Pid))
 	}
 	file := filepath.Join(dir, "report.json")

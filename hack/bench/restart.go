@@ -20,11 +20,11 @@ type figure struct {
 
 // memoryReleaseTime is how long servers stay idle before their memory is read, so that the measurement shows
 // retained memory rather than garbage from recent requests.
-const returnTime = 10 * time.Second
+const memoryReleaseTime = 10 * time.Second
 
 // measureIdleMemory measures the resident memory of an idle member.
-func idle(_ context.Context, c *cluster) ([]figure, error) {
-	time.Sleep(returnTime)
+func measureIdleMemory(_ context.Context, c *cluster) ([]figure, error) {
+	time.Sleep(memoryReleaseTime)
 	rss, _, err := c.members[0].usage()
 	return []figure{{"memory, idle", rss / 1e6, "MB"}}, err
 }
@@ -32,10 +32,10 @@ func idle(_ context.Context, c *cluster) ([]figure, error) {
 // measureRestart measures the members' idle memory and the duration of a snapshot. It then restarts the
 // members twice, after SIGKILL and after a graceful shutdown, and measures the CPU time they use until they
 // are healthy.
-func restart(ctx context.Context, c *cluster) ([]figure, error) {
+func measureRestart(ctx context.Context, c *cluster) ([]figure, error) {
 	members := c.members
 	var before float64
-	time.Sleep(returnTime)
+	time.Sleep(memoryReleaseTime)
 	for _, m := range members {
 		rss, _, err := m.usage()
 		if err != nil {
@@ -43,23 +43,23 @@ func restart(ctx context.Context, c *cluster) ([]figure, error) {
 		}
 		before += rss
 	}
-	began := time.Now()
+	start := time.Now()
 	if _, err := members[0].snapshot(ctx, io.Discard); err != nil {
 		return nil, err
 	}
-	snapshot := time.Since(began)
+	snapshot := time.Since(start)
 	for _, m := range members {
 		if err := m.cmd.Process.Kill(); err != nil {
 			return nil, err
 		}
-		<-m.ended
+		<-m.exited
 	}
-	_, killed, err := startAgain(ctx, members)
+	_, killed, err := restartMembers(ctx, members)
 	if err != nil {
 		return nil, err
 	}
 	stop(members)
-	after, stopped, err := startAgain(ctx, members)
+	after, stopped, err := restartMembers(ctx, members)
 	return []figure{
 		{"memory, loaded", before / 1e6, "MB"}, {"memory, restarted", after / 1e6, "MB"},
 		{"CPU time of a restart", stopped * 1000, "ms"}, {"the same after kill -9", killed * 1000, "ms"},
@@ -69,9 +69,9 @@ func restart(ctx context.Context, c *cluster) ([]figure, error) {
 
 // restartMembers restarts stopped members, and returns their total resident memory and CPU time once they are
 // healthy.
-func startAgain(ctx context.Context, members []*member) (rssBytes, cpuSeconds float64, err error) {
+func restartMembers(ctx context.Context, members []*member) (rssBytes, cpuSeconds float64, err error) {
 	for _, m := range members {
-		if err := m.again(); err != nil {
+		if err := m.restart(); err != nil {
 			return 0, 0, err
 		}
 	}
@@ -90,13 +90,13 @@ func startAgain(ctx context.Context, members []*member) (rssBytes, cpuSeconds fl
 }
 
 // restart starts a member that has exited, with the same data directory.
-func (m *member) again() error {
+func (m *member) restart() error {
 	cmd := exec.Command(m.cmd.Path, m.cmd.Args[1:]...)
 	cmd.Env = m.cmd.Env
-	m.cmd, m.ended = cmd, make(chan struct{})
+	m.cmd, m.exited = cmd, make(chan struct{})
 	err := m.run(m.dir + ".log")
 	if err != nil {
-		close(m.ended)
+		close(m.exited)
 	}
 	return err
 }

@@ -20,14 +20,14 @@ type results struct {
 
 // comparison holds the results of one workload on all servers.
 type comparison struct {
-	Disk     string     `json:"disk"`
-	Members  int        `json:"members"`
-	Workload string     `json:"workload"`
-	Servers  []measured `json:"servers"` // etcd first
+	Disk     string          `json:"disk"`
+	Members  int             `json:"members"`
+	Workload string          `json:"workload"`
+	Servers  []serverResults `json:"servers"` // etcd first
 }
 
 // serverResults holds the runs of one server.
-type measured struct {
+type serverResults struct {
 	Name   string   `json:"name"`
 	Runs   []report `json:"runs"`
 	Median *medians `json:"median,omitempty"` // nil when all runs failed
@@ -46,35 +46,35 @@ type medians struct {
 	Figures      []float64 `json:"figures,omitempty"`
 }
 
-func (m *measured) median() *medians {
+func (m *serverResults) computeMedians() *medians {
 	if len(m.Runs) == 0 {
 		return nil
 	}
-	of := func(value func(report) float64) float64 {
+	medianOf := func(value func(report) float64) float64 {
 		var list []float64
 		for _, r := range m.Runs {
 			list = append(list, value(r))
 		}
-		return middle(list)
+		return median(list)
 	}
 	all := &medians{
-		PerSecond:    of(func(r report) float64 { return r.Total.PerSecond }),
-		P50:          of(func(r report) float64 { return r.Total.P50 }),
-		P99:          of(func(r report) float64 { return r.Total.P99 }),
-		CPU:          of(func(r report) float64 { return r.Server.CPU }),
-		ClientCPU:    of(func(r report) float64 { return r.ClientCPU }),
-		RSSPeakBytes: of(func(r report) float64 { return r.Server.RSSPeakBytes }),
-		WrittenBytes: of(func(r report) float64 { return r.WrittenBytes }),
-		DataBytes:    of(func(r report) float64 { return r.DataBytes }),
+		PerSecond:    medianOf(func(r report) float64 { return r.Total.PerSecond }),
+		P50:          medianOf(func(r report) float64 { return r.Total.P50 }),
+		P99:          medianOf(func(r report) float64 { return r.Total.P99 }),
+		CPU:          medianOf(func(r report) float64 { return r.Server.CPU }),
+		ClientCPU:    medianOf(func(r report) float64 { return r.ClientCPU }),
+		RSSPeakBytes: medianOf(func(r report) float64 { return r.Server.RSSPeakBytes }),
+		WrittenBytes: medianOf(func(r report) float64 { return r.WrittenBytes }),
+		DataBytes:    medianOf(func(r report) float64 { return r.DataBytes }),
 	}
 	for i := range m.Runs[0].Figures {
-		all.Figures = append(all.Figures, of(func(r report) float64 { return r.Figures[i].Value }))
+		all.Figures = append(all.Figures, medianOf(func(r report) float64 { return r.Figures[i].Value }))
 	}
 	return all
 }
 
 // median sorts list in place and returns its median.
-func middle(list []float64) float64 {
+func median(list []float64) float64 {
 	slices.Sort(list)
 	n := len(list)
 	return (list[(n-1)/2] + list[n/2]) / 2
@@ -83,8 +83,8 @@ func middle(list []float64) float64 {
 func (r *results) fillMedians() {
 	for c := range r.Comparisons {
 		for s := range r.Comparisons[c].Servers {
-			one := &r.Comparisons[c].Servers[s]
-			one.Median = one.median()
+			srv := &r.Comparisons[c].Servers[s]
+			srv.Median = srv.computeMedians()
 		}
 	}
 }
@@ -107,13 +107,13 @@ func (r *results) print(out io.Writer) error {
 				base = nil
 			}
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t\n", s.Name,
-				times(rate(m.PerSecond), m, base, func(m *medians) float64 { return m.PerSecond }),
-				times(micros(m.P50), m, base, func(m *medians) float64 { return m.P50 }),
-				times(micros(m.P99), m, base, func(m *medians) float64 { return m.P99 }),
-				times(micros(m.CPU), m, base, func(m *medians) float64 { return m.CPU }),
-				times(megabytes(m.RSSPeakBytes), m, base, func(m *medians) float64 { return m.RSSPeakBytes }),
-				times(megabytes(m.WrittenBytes), m, base, func(m *medians) float64 { return m.WrittenBytes }),
-				times(megabytes(m.DataBytes), m, base, func(m *medians) float64 { return m.DataBytes }), micros(m.ClientCPU))
+				withRatio(formatRate(m.PerSecond), m, base, func(m *medians) float64 { return m.PerSecond }),
+				withRatio(formatMicros(m.P50), m, base, func(m *medians) float64 { return m.P50 }),
+				withRatio(formatMicros(m.P99), m, base, func(m *medians) float64 { return m.P99 }),
+				withRatio(formatMicros(m.CPU), m, base, func(m *medians) float64 { return m.CPU }),
+				withRatio(formatMegabytes(m.RSSPeakBytes), m, base, func(m *medians) float64 { return m.RSSPeakBytes }),
+				withRatio(formatMegabytes(m.WrittenBytes), m, base, func(m *medians) float64 { return m.WrittenBytes }),
+				withRatio(formatMegabytes(m.DataBytes), m, base, func(m *medians) float64 { return m.DataBytes }), formatMicros(m.ClientCPU))
 		}
 		if err := w.Flush(); err != nil { // Flush also reports earlier write errors
 			return err
@@ -136,14 +136,14 @@ func (c *comparison) printFigures(out io.Writer) {
 }
 
 // withRatio appends the ratio of m to base to text, unless there is no baseline value.
-func times(text string, m, base *medians, value func(*medians) float64) string {
+func withRatio(text string, m, base *medians, value func(*medians) float64) string {
 	if base == nil || value(base) == 0 {
 		return text
 	}
 	return fmt.Sprintf("%s (%.2f)", text, value(m)/value(base))
 }
 
-func micros(n float64) string {
+func formatMicros(n float64) string {
 	switch {
 	case n < 999.5:
 		return fmt.Sprintf("%.3g µs", n)
@@ -155,21 +155,21 @@ func micros(n float64) string {
 }
 
 // formatRate formats a rate as an integer, or with three significant digits if it is below 100.
-func rate(n float64) string {
+func formatRate(n float64) string {
 	if n < 100 {
 		return fmt.Sprintf("%.3g", n)
 	}
 	return fmt.Sprintf("%.0f", n)
 }
 
-func megabytes(n float64) string { return fmt.Sprintf("%.1f MB", n/1e6) }
+func formatMegabytes(n float64) string { return fmt.Sprintf("%.1f MB", n/1e6) }
 
 // write writes the results to bench.json in dir.
-func (r *results) write(folder string) error {
+func (r *results) write(dir string) error {
 	r.fillMedians()
 	text, err := json.MarshalIndent(r, "", "  ")
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(folder, "bench.json"), append(text, '\n'), 0o644)
+	return os.WriteFile(filepath.Join(dir, "bench.json"), append(text, '\n'), 0o644)
 }

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	startLimit = 30 * time.Second
-	stopLimit  = 10 * time.Second
+	startTimeout = 30 * time.Second
+	stopTimeout  = 10 * time.Second
 	// pollInterval is the interval between health checks.
 	pollInterval = 20 * time.Millisecond
 )
@@ -28,20 +28,20 @@ const (
 type server struct {
 	name, binary string
 	flags        []string
-	keyspaces    bool // true for MetaStore
+	hasKeyspaces bool // true for MetaStore
 }
 
 // commonFlags are passed to every server.
-var equalFlags = []string{
+var commonFlags = []string{
 	"--log-level=error", "--quota-backend-bytes=8589934592", "--heartbeat-interval=100", "--election-timeout=1000",
 	"--initial-cluster-state=new", "--initial-cluster-token=bench", "--enable-pprof",
 }
 
 // member is a running server process.
 type member struct {
-	client, dir string
-	cmd         *exec.Cmd
-	ended       chan struct{} // closed when the process has exited
+	clientAddr, dir string
+	cmd             *exec.Cmd
+	exited          chan struct{} // closed when the process has exited
 }
 
 // start starts a cluster of n members with data directories under dir, and waits until all are healthy. The
@@ -60,12 +60,12 @@ func (s *server) start(ctx context.Context, n int, dir string, pin bool) ([]*mem
 	}
 	var list []*member
 	for i := range n {
-		m := &member{client: addrs[i], dir: filepath.Join(dir, fmt.Sprint("m", i)), ended: make(chan struct{})}
+		m := &member{clientAddr: addrs[i], dir: filepath.Join(dir, fmt.Sprint("m", i)), exited: make(chan struct{})}
 		client, peer := "http://"+addrs[i], "http://"+addrs[n+i]
 		argv := append([]string{s.binary, fmt.Sprintf("--name=m%d", i), "--data-dir=" + m.dir,
 			"--listen-client-urls=" + client, "--advertise-client-urls=" + client,
 			"--listen-peer-urls=" + peer, "--initial-advertise-peer-urls=" + peer,
-			"--initial-cluster=" + strings.Join(cluster, ",")}, equalFlags...)
+			"--initial-cluster=" + strings.Join(cluster, ",")}, commonFlags...)
 		m.cmd = command(context.Background(), pin, serverCore, append(argv, s.flags...))
 		if err := m.run(m.dir + ".log"); err != nil {
 			return list, err
@@ -110,21 +110,21 @@ func (m *member) run(logName string) error {
 	}
 	go func() {
 		_ = m.cmd.Wait() // the exit status is not needed
-		close(m.ended)
+		close(m.exited)
 	}()
 	return nil
 }
 
 // waitHealthy waits until the member's /health endpoint reports success, which requires a leader.
 func (m *member) waitHealthy(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, startLimit)
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	poll := time.NewTicker(pollInterval)
 	defer poll.Stop()
 	for !m.healthy(ctx) {
 		select {
 		case <-poll.C:
-		case <-m.ended:
+		case <-m.exited:
 			text, err := os.ReadFile(m.dir + ".log")
 			return errors.Join(fmt.Errorf("the server exited: %s", text), err)
 		case <-ctx.Done():
@@ -135,37 +135,37 @@ func (m *member) waitHealthy(ctx context.Context) error {
 }
 
 func (m *member) healthy(ctx context.Context) bool {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.client+"/health", nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.clientAddr+"/health", nil)
 	if err != nil {
 		return false
 	}
-	reply, err := http.DefaultClient.Do(request)
+	resp, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return false
 	}
-	defer reply.Body.Close()
-	var answer struct{ Health string }
-	return json.NewDecoder(reply.Body).Decode(&answer) == nil && answer.Health == "true"
+	defer resp.Body.Close()
+	var body struct{ Health string }
+	return json.NewDecoder(resp.Body).Decode(&body) == nil && body.Health == "true"
 }
 
-// stop sends SIGTERM to the members, and kills those that do not exit within stopTimeout.
+// stop sends SIGTERM to the members, and kills those that do not exit within shutdownTimeout.
 func stop(list []*member) {
 	for _, m := range list {
 		_ = m.cmd.Process.Signal(syscall.SIGTERM) // the process may already have exited
 	}
-	limit := time.After(stopLimit)
+	limit := time.After(stopTimeout)
 	for _, m := range list {
 		select {
-		case <-m.ended:
+		case <-m.exited:
 		case <-limit:
 			_ = m.cmd.Process.Kill()
-			<-m.ended
+			<-m.exited
 		}
 	}
 }
 
 // diskUsageBytes returns the disk space that the files under dir occupy.
-func folderBytes(dir string) (sum int64) {
+func diskUsageBytes(dir string) (sum int64) {
 	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return nil // the file was removed during the walk

@@ -23,30 +23,30 @@ const (
 // watchedDelete is one case of measureWatchedDeletes. Each watcher has its own stream, and watches
 // keysPerWatcher of the deleted keys.
 type watchedDelete struct {
-	watchers, keysEach int
-	prevKV, byLease    bool
+	watchers, keysPerWatcher int
+	prevKV, byLease          bool
 }
 
 // measureWatchedDeletes measures the deletion of watchedKeys watched keys while another client writes.
-func deleteWatched(ctx context.Context, c *cluster) (figures []figure, err error) {
+func measureWatchedDeletes(ctx context.Context, c *cluster) (figures []figure, err error) {
 	conn, err := c.members[0].dial()
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
-	if c.server.keyspaces { // older binaries apply large deletes incrementally only after the upgrade is finished
+	if c.server.hasKeyspaces { // older binaries apply large deletes incrementally only after the upgrade is finished
 		if _, err := metastorepb.NewUpgradesClient(conn).Finish(ctx, &metastorepb.UpgradeFinishRequest{}); err != nil {
 			return nil, err
 		}
 	}
 	for i, d := range []watchedDelete{
 		{},
-		{watchers: 1000, keysEach: 1},
-		{watchers: 1000, keysEach: 1, prevKV: true},
-		{watchers: 1000, keysEach: 1, byLease: true},
-		{watchers: 300, keysEach: 500},
-		{watchers: 300, keysEach: 3000},
-		{watchers: 10, keysEach: watchedKeys, prevKV: true},
+		{watchers: 1000, keysPerWatcher: 1},
+		{watchers: 1000, keysPerWatcher: 1, prevKV: true},
+		{watchers: 1000, keysPerWatcher: 1, byLease: true},
+		{watchers: 300, keysPerWatcher: 500},
+		{watchers: 300, keysPerWatcher: 3000},
+		{watchers: 10, keysPerWatcher: watchedKeys, prevKV: true},
 	} {
 		more, err := d.measure(ctx, c.members[0], conn, int64(i+1))
 		if err != nil {
@@ -58,7 +58,7 @@ func deleteWatched(ctx context.Context, c *cluster) (figures []figure, err error
 }
 
 func (d watchedDelete) String() string {
-	s := fmt.Sprintf("%d watchers of %d keys", d.watchers, d.keysEach)
+	s := fmt.Sprintf("%d watchers of %d keys", d.watchers, d.keysPerWatcher)
 	if d.prevKV {
 		s += ", prev_kv"
 	}
@@ -85,10 +85,10 @@ func (d watchedDelete) measure(ctx context.Context, m *member, conn *grpc.Client
 	defer watchConn.Close()
 	var watchers errgroup.Group
 	for i := range d.watchers {
-		first := i * (watchedKeys - d.keysEach) / d.watchers
+		first := i * (watchedKeys - d.keysPerWatcher) / d.watchers
 		r := &pb.WatchCreateRequest{Key: key(first), PrevKv: d.prevKV}
-		if d.keysEach > 1 {
-			r.RangeEnd = key(first + d.keysEach)
+		if d.keysPerWatcher > 1 {
+			r.RangeEnd = key(first + d.keysPerWatcher)
 		}
 		s, err := pb.NewWatchClient(watchConn).Watch(ctx, grpc.MaxCallRecvMsgSize(1<<30))
 		if err == nil {
@@ -100,11 +100,11 @@ func (d watchedDelete) measure(ctx context.Context, m *member, conn *grpc.Client
 		}
 		watchers.Go(func() error { return d.receive(s) })
 	}
-	time.Sleep(apartTime)
+	time.Sleep(phaseGap)
 	var delivered time.Duration
 	_, cpuBefore, errBefore := m.usage()
-	took, err := probeDuring(ctx, conn, grpc.EmptyCallOption{}, func() (err error) {
-		defer time.Sleep(apartTime)
+	putLatencies, err := probeDuring(ctx, conn, grpc.EmptyCallOption{}, func() (err error) {
+		defer time.Sleep(phaseGap)
 		begin := time.Now()
 		if d.byLease {
 			_, err = pb.NewLeaseClient(conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: id})
@@ -127,14 +127,14 @@ func (d watchedDelete) measure(ctx context.Context, m *member, conn *grpc.Client
 	return []figure{
 		{"all events after, " + d.String(), float64(delivered.Milliseconds()), "ms"},
 		{"server CPU, " + d.String(), 1000 * (cpuAfter - cpuBefore), "ms"},
-		longest(d.String(), took),
+		maxLatencyFigure(d.String(), putLatencies),
 	}, nil
 }
 
 // receive checks that a watcher gets all its events in one response, because they belong to one revision.
 func (d watchedDelete) receive(s pb.Watch_WatchClient) error {
 	r, err := s.Recv()
-	if err == nil && (len(r.Events) != d.keysEach || (r.Events[0].PrevKv != nil) != d.prevKV) {
+	if err == nil && (len(r.Events) != d.keysPerWatcher || (r.Events[0].PrevKv != nil) != d.prevKV) {
 		err = fmt.Errorf("unexpected response with %d events", len(r.Events))
 	}
 	return err

@@ -54,32 +54,32 @@ var workloads = []workload{
 
 // extraMeasurement returns the function that takes a workload's additional measurements after the load phase,
 // or nil if there are none.
-func behind(workload string) func(context.Context, *cluster) ([]figure, error) {
+func extraMeasurement(workload string) func(context.Context, *cluster) ([]figure, error) {
 	switch {
 	case strings.HasPrefix(workload, "restart-"):
-		return restart
+		return measureRestart
 	case workload == "busy-1m":
-		return busyStore
+		return measureHeavyOperations
 	case workload == "delete-watched":
-		return deleteWatched
+		return measureWatchedDeletes
 	case workload == "idle":
-		return idle
+		return measureIdleMemory
 	case workload == "failover":
-		return failover
+		return measureFailover
 	case workload == "costs":
-		return costs
+		return measureConnectionCosts
 	case workload == "keyspaces-idle":
-		return idleStores
+		return measureIdleStores
 	case workload == "keyspaces-flood":
-		return floodedNeighbour
+		return measureNoisyNeighbor
 	case workload == "keyspaces-import":
-		return busyImport
+		return measureImportExport
 	case workload == "keyspaces-delete":
-		return busyDeletion
+		return measureMoveAndDelete
 	case workload == "keyspaces-groups":
-		return busyGroups
+		return measureRaftGroups
 	case workload == "changes":
-		return keptChanges
+		return measureChangeArchive
 	}
 	return nil
 }
@@ -95,7 +95,7 @@ func workloadNames(short bool) (names []string) {
 }
 
 // parseWorkloads returns the workload names that the -workload flag selects.
-func chosen(list string) []string {
+func parseWorkloads(list string) []string {
 	switch list {
 	case "short", "":
 		return workloadNames(true)
@@ -106,7 +106,7 @@ func chosen(list string) []string {
 }
 
 // workloadArgs returns the metastore command-line arguments for a workload.
-func arguments(name string) []string {
+func workloadArgs(name string) []string {
 	for _, w := range workloads {
 		if w.name == name {
 			return append([]string{"bench"}, strings.Fields(w.flags)...)

@@ -18,16 +18,16 @@ import (
 // objects with the operator's labels are cached, and metadata that the operator does not read is stripped
 // from all objects. namespace is the namespace to watch, or empty for all.
 func CacheOptions(namespace string) cache.Options {
-	ours := cache.ByObject{Label: component(resources.ComponentMember)}
-	jobs := cache.ByObject{Label: component(resources.ComponentBackup)}
+	members := cache.ByObject{Label: componentSelector(resources.ComponentMember)}
+	jobs := cache.ByObject{Label: componentSelector(resources.ComponentBackup)}
 	o := cache.Options{DefaultTransform: kube.StripMetadata, ByObject: map[client.Object]cache.ByObject{
-		&appsv1.StatefulSet{}:           ours,
-		&corev1.Pod{}:                   {Label: component(resources.ComponentMember, resources.ComponentBackup, resources.ComponentArchiver)},
+		&appsv1.StatefulSet{}:           members,
+		&corev1.Pod{}:                   {Label: componentSelector(resources.ComponentMember, resources.ComponentBackup, resources.ComponentArchiver)},
 		&batchv1.Job{}:                  jobs,
-		&corev1.PersistentVolumeClaim{}: ours,
-		&corev1.ConfigMap{}:             ours,
-		&corev1.Service{}:               ours,
-		&policyv1.PodDisruptionBudget{}: ours,
+		&corev1.PersistentVolumeClaim{}: members,
+		&corev1.ConfigMap{}:             members,
+		&corev1.Service{}:               members,
+		&policyv1.PodDisruptionBudget{}: members,
 	}}
 	if namespace != "" {
 		o.DefaultNamespaces = map[string]cache.Config{namespace: {}}
@@ -36,7 +36,7 @@ func CacheOptions(namespace string) cache.Options {
 }
 
 // componentSelector selects the objects that the operator has created for any of the given components.
-func component(names ...string) labels.Selector {
+func componentSelector(names ...string) labels.Selector {
 	common := resources.SelectorLabels("")
 	delete(common, kube.LabelInstance)
 	delete(common, kube.LabelComponent)

@@ -30,21 +30,21 @@ type (
 	// KeyspaceReconciler reconciles MetaStoreKeyspaces.
 	KeyspaceReconciler = keyspace.Reconciler
 	// RequeueIntervals configures how soon a reconciler revisits an object.
-	Pace = kube.Pace
+	RequeueIntervals = kube.RequeueIntervals
 )
 
 // DefaultRequeueIntervals returns the intervals used in production.
-func DefaultPace() Pace {
-	return Pace{
-		Step: 50 * time.Millisecond, Busy: 2 * time.Second, Steady: 15 * time.Second,
+func DefaultRequeueIntervals() RequeueIntervals {
+	return RequeueIntervals{
+		AfterStep: 50 * time.Millisecond, Waiting: 2 * time.Second, Idle: 15 * time.Second,
 		Retry: 100 * time.Millisecond, MaxRetry: 15 * time.Second,
 	}
 }
 
 // KeyspaceRequeueIntervals returns the production intervals for keyspaces. They are longer, because there may
 // be thousands of keyspaces.
-func KeyspacePace() Pace {
-	p := DefaultPace()
-	p.Busy, p.Steady = 15*time.Second, 5*time.Minute
+func KeyspaceRequeueIntervals() RequeueIntervals {
+	p := DefaultRequeueIntervals()
+	p.Waiting, p.Idle = 15*time.Second, 5*time.Minute
 	return p
 }

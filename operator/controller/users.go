@@ -11,17 +11,17 @@ import (
 )
 
 // openShiftSecurityGroup is the API group of OpenShift's security context constraints.
-const openShiftSecurity = "security.openshift.io"
+const openShiftSecurityGroup = "security.openshift.io"
 
 // DetectUIDPolicy uses API discovery to find out whether the operator or the platform assigns the user and
 // group IDs of pods.
-func WhoChoosesUsers(api discovery.ServerGroupsInterface) (resources.Users, error) {
+func DetectUIDPolicy(api discovery.ServerGroupsInterface) (resources.UIDPolicy, error) {
 	groups, err := api.ServerGroups()
 	if err != nil {
-		return resources.UsersOfOperator, fmt.Errorf("list the API groups: %w", err)
+		return resources.OperatorAssignsUIDs, fmt.Errorf("list the API groups: %w", err)
 	}
-	if slices.ContainsFunc(groups.Groups, func(g metav1.APIGroup) bool { return g.Name == openShiftSecurity }) {
-		return resources.UsersOfNamespace, nil
+	if slices.ContainsFunc(groups.Groups, func(g metav1.APIGroup) bool { return g.Name == openShiftSecurityGroup }) {
+		return resources.PlatformAssignsUIDs, nil
 	}
-	return resources.UsersOfOperator, nil
+	return resources.OperatorAssignsUIDs, nil
 }

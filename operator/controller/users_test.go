@@ -23,17 +23,17 @@ func (g groups) ServerGroups() (*metav1.APIGroupList, error) {
 	return list, nil
 }
 
-func TestOpenShiftChoosesUsers(t *testing.T) {
+func TestOpenShiftAssignsUIDs(t *testing.T) {
 	for _, c := range []struct {
 		groups groups
-		want   resources.Users
+		want   resources.UIDPolicy
 		fails  bool
 	}{
-		{groups{"apps", "batch"}, resources.UsersOfOperator, false},
-		{groups{"apps", "route.openshift.io", "security.openshift.io"}, resources.UsersOfNamespace, false},
-		{nil, resources.UsersOfOperator, true},
+		{groups{"apps", "batch"}, resources.OperatorAssignsUIDs, false},
+		{groups{"apps", "route.openshift.io", "security.openshift.io"}, resources.PlatformAssignsUIDs, false},
+		{nil, resources.OperatorAssignsUIDs, true},
 	} {
-		if got, err := WhoChoosesUsers(c.groups); got != c.want || (err != nil) != c.fails {
+		if got, err := DetectUIDPolicy(c.groups); got != c.want || (err != nil) != c.fails {
 			t.Errorf("%v: %v, %v", c.groups, got, err)
 		}
 	}

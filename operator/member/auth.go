@@ -17,7 +17,7 @@ const root = "root"
 
 // AuthAdmin enables and disables authentication, and sets the password of root, the only user that the
 // operator manages.
-type Users interface {
+type AuthAdmin interface {
 	// EnableAuth creates the root user if necessary, sets its password, and enables authentication. It is
 	// safe to retry after a partial failure.
 	EnableAuth(ctx context.Context, endpoints []string, password string) error
@@ -38,32 +38,32 @@ type Auth struct {
 
 // sessionCache caches the auth token for each cluster. Checking a token is much cheaper for a member than
 // checking a password, and works without a quorum.
-type sessions struct {
+type sessionCache struct {
 	mu sync.Mutex
 	// byCluster is guarded by mu.
-	all map[string]session
+	byCluster map[string]session
 }
 
 type session struct{ password, token string }
 
-func (s *sessions) of(c Credentials) session {
+func (s *sessionCache) get(c Credentials) session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.all[c.Cluster]
+	return s.byCluster[c.Cluster]
 }
 
-func (s *sessions) keep(c Credentials, n session) {
+func (s *sessionCache) put(c Credentials, n session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if n == (session{}) {
-		delete(s.all, c.Cluster)
+		delete(s.byCluster, c.Cluster)
 		return
 	}
-	s.all[c.Cluster] = n
+	s.byCluster[c.Cluster] = n
 }
 
 // attachToken adds the auth token to the outgoing gRPC metadata.
-func (n session) with(ctx context.Context) context.Context {
+func (n session) attachToken(ctx context.Context) context.Context {
 	if n.token == "" {
 		return ctx
 	}
@@ -72,7 +72,7 @@ func (n session) with(ctx context.Context) context.Context {
 
 // needsLogin reports whether a request failed for lack of a valid token: it had none, the token has expired,
 // or the client certificate matches no user.
-func wantsLogin(err error) bool {
+func needsLogin(err error) bool {
 	var raw interface{ GRPCStatus() *grpcstatus.Status }
 	if errors.As(err, &raw) {
 		err = rpctypes.Error(raw.GRPCStatus().Err())
@@ -89,22 +89,22 @@ func wantsLogin(err error) bool {
 
 // mergeAuth combines the authentication state that the members report. login is true if any member requires a
 // new token.
-func authOf(answers []answer) (a Auth, login bool) {
-	for _, an := range answers {
-		asks := wantsLogin(an.statusErr) || wantsLogin(an.listErr) || wantsLogin(an.authErr)
-		login = login || asks
-		if an.authErr == nil || asks {
-			a.Known, a.Enabled = true, a.Enabled || an.auth || asks
+func mergeAuth(results []endpointResult) (a Auth, login bool) {
+	for _, result := range results {
+		loginRequired := needsLogin(result.statusErr) || needsLogin(result.listErr) || needsLogin(result.authErr)
+		login = login || loginRequired
+		if result.authErr == nil || loginRequired {
+			a.Known, a.Enabled = true, a.Enabled || result.auth || loginRequired
 		}
 	}
 	return a, login
 }
 
 // loginEndpoints returns the endpoints that can issue a token, which excludes learners.
-func loginEndpoints(endpoints []string, answers []answer) []string {
+func loginEndpoints(endpoints []string, results []endpointResult) []string {
 	var out []string
-	for i, an := range answers {
-		if an.authErr == nil || wantsLogin(an.authErr) || wantsLogin(an.listErr) {
+	for i, result := range results {
+		if result.authErr == nil || needsLogin(result.authErr) || needsLogin(result.listErr) {
 			out = append(out, endpoints[i])
 		}
 	}
@@ -113,13 +113,13 @@ func loginEndpoints(endpoints []string, answers []answer) []string {
 
 // login tries each root password in turn to get a token. It returns an empty session if the members accept
 // none, or if authentication is disabled.
-func (e *Etcd) login(ctx context.Context, endpoints []string) session {
+func (e *EtcdClient) login(ctx context.Context, endpoints []string) session {
 	c, err := e.dial(ctx, endpoints...)
 	if err != nil {
 		return session{}
 	}
 	defer c.Close()
-	for _, password := range e.credentials.Root {
+	for _, password := range e.credentials.RootPasswords {
 		r, err := c.Authenticate(ctx, root, password)
 		switch {
 		case err == nil:
@@ -140,8 +140,8 @@ func authStatus(ctx context.Context, c *clientv3.Client) (enabled bool, err erro
 }
 
 // EnableAuth implements AuthAdmin.
-func (e *Etcd) EnableAuth(ctx context.Context, endpoints []string, password string) error {
-	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
+func (e *EtcdClient) EnableAuth(ctx context.Context, endpoints []string, password string) error {
+	err := e.mutate(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.UserAdd(ctx, root, password)
 		if errors.Is(err, rpctypes.ErrUserAlreadyExist) {
 			_, err = c.UserChangePassword(ctx, root, password)
@@ -165,8 +165,8 @@ func (e *Etcd) EnableAuth(ctx context.Context, endpoints []string, password stri
 }
 
 // DisableAuth implements AuthAdmin.
-func (e *Etcd) DisableAuth(ctx context.Context, endpoints []string) error {
-	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
+func (e *EtcdClient) DisableAuth(ctx context.Context, endpoints []string) error {
+	err := e.mutate(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.AuthDisable(ctx)
 		return err
 	})
@@ -177,14 +177,14 @@ func (e *Etcd) DisableAuth(ctx context.Context, endpoints []string) error {
 }
 
 // ChangePassword implements AuthAdmin.
-func (e *Etcd) ChangePassword(ctx context.Context, endpoints []string, password string) error {
-	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
+func (e *EtcdClient) ChangePassword(ctx context.Context, endpoints []string, password string) error {
+	err := e.mutate(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.UserChangePassword(ctx, root, password)
 		return err
 	})
 	if err != nil {
 		return fmt.Errorf("change root's password: %w", err)
 	}
-	e.sessions.keep(e.credentials, session{}) // the next Observe finds out which password is valid
+	e.sessions.put(e.credentials, session{}) // the next Observe finds out which password is valid
 	return nil
 }

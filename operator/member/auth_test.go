@@ -13,7 +13,7 @@ import (
 )
 
 // authServer is a fake member with authentication. Like the real server, it rejects requests without a token.
-type guarded struct {
+type authServer struct {
 	pb.UnimplementedAuthServer
 	server
 	mu       sync.Mutex
@@ -24,7 +24,7 @@ type guarded struct {
 	calls []string
 }
 
-func (g *guarded) intercept(ctx context.Context, r any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+func (g *authServer) intercept(ctx context.Context, r any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	name := info.FullMethod[strings.LastIndex(info.FullMethod, "/")+1:]
 	md, _ := metadata.FromIncomingContext(ctx)
 	token := strings.Join(md.Get(rpctypes.TokenFieldNameGRPC), ",")
@@ -41,13 +41,13 @@ func (g *guarded) intercept(ctx context.Context, r any, info *grpc.UnaryServerIn
 	return nil, rpctypes.ErrGRPCInvalidAuthToken
 }
 
-func (g *guarded) AuthStatus(context.Context, *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
+func (g *authServer) AuthStatus(context.Context, *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return &pb.AuthStatusResponse{Enabled: g.enabled}, nil
 }
 
-func (g *guarded) Authenticate(_ context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
+func (g *authServer) Authenticate(_ context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.asked++
@@ -57,60 +57,60 @@ func (g *guarded) Authenticate(_ context.Context, r *pb.AuthenticateRequest) (*p
 	return &pb.AuthenticateResponse{Token: "token of " + r.Password}, nil
 }
 
-func (g *guarded) UserAdd(context.Context, *pb.AuthUserAddRequest) (*pb.AuthUserAddResponse, error) {
+func (g *authServer) UserAdd(context.Context, *pb.AuthUserAddRequest) (*pb.AuthUserAddResponse, error) {
 	return nil, rpctypes.ErrGRPCUserAlreadyExist
 }
 
-func (g *guarded) UserChangePassword(_ context.Context, r *pb.AuthUserChangePasswordRequest) (*pb.AuthUserChangePasswordResponse, error) {
+func (g *authServer) UserChangePassword(_ context.Context, r *pb.AuthUserChangePasswordRequest) (*pb.AuthUserChangePasswordResponse, error) {
 	g.set(g.enabled, r.Password)
 	return &pb.AuthUserChangePasswordResponse{}, nil
 }
 
-func (g *guarded) RoleAdd(context.Context, *pb.AuthRoleAddRequest) (*pb.AuthRoleAddResponse, error) {
+func (g *authServer) RoleAdd(context.Context, *pb.AuthRoleAddRequest) (*pb.AuthRoleAddResponse, error) {
 	return nil, rpctypes.ErrGRPCRoleAlreadyExist
 }
 
-func (g *guarded) UserGrantRole(context.Context, *pb.AuthUserGrantRoleRequest) (*pb.AuthUserGrantRoleResponse, error) {
+func (g *authServer) UserGrantRole(context.Context, *pb.AuthUserGrantRoleRequest) (*pb.AuthUserGrantRoleResponse, error) {
 	return &pb.AuthUserGrantRoleResponse{}, nil
 }
 
-func (g *guarded) AuthEnable(context.Context, *pb.AuthEnableRequest) (*pb.AuthEnableResponse, error) {
+func (g *authServer) AuthEnable(context.Context, *pb.AuthEnableRequest) (*pb.AuthEnableResponse, error) {
 	g.set(true, g.password)
 	return &pb.AuthEnableResponse{}, nil
 }
 
-func (g *guarded) AuthDisable(context.Context, *pb.AuthDisableRequest) (*pb.AuthDisableResponse, error) {
+func (g *authServer) AuthDisable(context.Context, *pb.AuthDisableRequest) (*pb.AuthDisableResponse, error) {
 	g.set(false, g.password)
 	return &pb.AuthDisableResponse{}, nil
 }
 
-func (g *guarded) set(enabled bool, password string) {
+func (g *authServer) set(enabled bool, password string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.enabled, g.password = enabled, password
 }
 
-func (g *guarded) tried() int {
+func (g *authServer) tried() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.asked
 }
 
-func TestUsers(t *testing.T) {
-	g := &guarded{server: server{status: answering(1, 10), members: []*pb.Member{{ID: 1}}}, password: "old"}
+func TestAuthAdmin(t *testing.T) {
+	g := &authServer{server: server{status: statusResponse(1, 10), members: []*pb.Member{{ID: 1}}}, password: "old"}
 	endpoint := []string{serveWith(t, g, grpc.NewServer(grpc.UnaryInterceptor(g.intercept)))}
-	all := NewEtcd(Options{})
+	all := NewEtcdClient(Options{})
 	look := func(passwords ...string) View {
-		return all.With(Credentials{Cluster: "c", Root: passwords}).Look(t.Context(), endpoint)
+		return all.WithCredentials(Credentials{Cluster: "c", RootPasswords: passwords}).Observe(t.Context(), endpoint)
 	}
 	if v := look("new"); v.ListErr != nil || v.Auth != (Auth{Known: true}) {
 		t.Fatalf("open: %+v", v)
 	}
-	e := all.With(Credentials{Cluster: "c", Root: []string{"new", "old"}})
+	e := all.WithCredentials(Credentials{Cluster: "c", RootPasswords: []string{"new", "old"}})
 	if err := e.EnableAuth(t.Context(), endpoint, "old"); err != nil {
 		t.Fatal(err)
 	}
-	if v := all.Look(t.Context(), endpoint); v.ListErr == nil || v.Auth != (Auth{Known: true, Enabled: true}) {
+	if v := all.Observe(t.Context(), endpoint); v.ListErr == nil || v.Auth != (Auth{Known: true, Enabled: true}) {
 		t.Errorf("without a password: %+v", v)
 	}
 	if v := look("wrong"); v.ListErr == nil || v.Auth != (Auth{Known: true, Enabled: true}) {

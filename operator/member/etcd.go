@@ -22,7 +22,7 @@ import (
 // Options holds the request timeouts.
 type Options struct {
 	// ObserveTimeout bounds one call to Observe. The default is 2 seconds.
-	LookTimeout time.Duration
+	ObserveTimeout time.Duration
 	// ChangeTimeout bounds one membership change or other administrative request. The default is 5 seconds.
 	ChangeTimeout time.Duration
 }
@@ -30,68 +30,68 @@ type Options struct {
 // EtcdClient implements Client with the etcd API. It dials a new connection for each call, so it finds
 // members at new addresses immediately, and leaks no connections to deleted clusters. At a few calls per
 // minute, the cost of dialing is negligible.
-type Etcd struct {
+type EtcdClient struct {
 	options     Options
 	credentials Credentials
-	sessions    *sessions
+	sessions    *sessionCache
 }
 
-var _ Access = (*Etcd)(nil)
+var _ Client = (*EtcdClient)(nil)
 
 // NewEtcdClient returns the Client used in production.
-func NewEtcd(o Options) *Etcd {
-	if o.LookTimeout == 0 {
-		o.LookTimeout = 2 * time.Second
+func NewEtcdClient(o Options) *EtcdClient {
+	if o.ObserveTimeout == 0 {
+		o.ObserveTimeout = 2 * time.Second
 	}
 	if o.ChangeTimeout == 0 {
 		o.ChangeTimeout = 5 * time.Second
 	}
-	return &Etcd{options: o, sessions: &sessions{all: map[string]session{}}}
+	return &EtcdClient{options: o, sessions: &sessionCache{byCluster: map[string]session{}}}
 }
 
 // WithCredentials returns a client that authenticates with c. It shares the token cache with e.
-func (e *Etcd) With(c Credentials) *Etcd {
-	return &Etcd{options: e.options, credentials: c, sessions: e.sessions}
+func (e *EtcdClient) WithCredentials(c Credentials) *EtcdClient {
+	return &EtcdClient{options: e.options, credentials: c, sessions: e.sessions}
 }
 
 // Observe implements Client.
-func (e *Etcd) Look(ctx context.Context, endpoints []string) View {
-	ctx, cancel := context.WithTimeout(ctx, e.options.LookTimeout)
+func (e *EtcdClient) Observe(ctx context.Context, endpoints []string) View {
+	ctx, cancel := context.WithTimeout(ctx, e.options.ObserveTimeout)
 	defer cancel()
-	now := e.sessions.of(e.credentials)
-	if !slices.Contains(e.credentials.Root, now.password) {
-		now = session{}
+	current := e.sessions.get(e.credentials)
+	if !slices.Contains(e.credentials.RootPasswords, current.password) {
+		current = session{}
 	}
-	answers := e.askAll(now.with(ctx), endpoints)
-	users, asked := authOf(answers)
-	good := now.token != "" && !asked
-	if users.Enabled && !good && len(e.credentials.Root) > 0 {
-		next := e.login(ctx, loginEndpoints(endpoints, answers))
-		if good = next.token != ""; good {
-			now, answers = next, e.askAll(next.with(ctx), endpoints)
+	results := e.queryAll(current.attachToken(ctx), endpoints)
+	auth, loginRequired := mergeAuth(results)
+	tokenValid := current.token != "" && !loginRequired
+	if auth.Enabled && !tokenValid && len(e.credentials.RootPasswords) > 0 {
+		next := e.login(ctx, loginEndpoints(endpoints, results))
+		if tokenValid = next.token != ""; tokenValid {
+			current, results = next, e.queryAll(next.attachToken(ctx), endpoints)
 		}
 	}
-	e.sessions.keep(e.credentials, now)
-	v := merge(endpoints, answers)
-	if v.Auth = users; users.Enabled && good {
-		v.Auth.Password = now.password
+	e.sessions.put(e.credentials, current)
+	v := mergeResults(endpoints, results)
+	if v.Auth = auth; auth.Enabled && tokenValid {
+		v.Auth.Password = current.password
 	}
 	return v
 }
 
-func (e *Etcd) askAll(ctx context.Context, endpoints []string) []answer {
-	answers := make([]answer, len(endpoints))
+func (e *EtcdClient) queryAll(ctx context.Context, endpoints []string) []endpointResult {
+	results := make([]endpointResult, len(endpoints))
 	var wg sync.WaitGroup
 	for i, endpoint := range endpoints {
-		wg.Go(func() { answers[i] = e.ask(ctx, endpoint) })
+		wg.Go(func() { results[i] = e.query(ctx, endpoint) })
 	}
 	wg.Wait()
-	return answers
+	return results
 }
 
 // endpointResult holds the responses of one endpoint. Each request can fail independently: a learner, for
 // example, serves its status but not the member list.
-type answer struct {
+type endpointResult struct {
 	auth      bool
 	authErr   error
 	status    Status
@@ -101,16 +101,16 @@ type answer struct {
 	listErr   error
 }
 
-func (e *Etcd) ask(ctx context.Context, endpoint string) answer {
+func (e *EtcdClient) query(ctx context.Context, endpoint string) endpointResult {
 	c, err := e.dial(ctx, endpoint)
 	if err != nil {
-		return answer{statusErr: err, listErr: err, authErr: err}
+		return endpointResult{statusErr: err, listErr: err, authErr: err}
 	}
 	defer c.Close()
-	var a answer
+	var a endpointResult
 	var wg sync.WaitGroup
-	wg.Go(func() { a.status, a.statusErr = status(ctx, c) })
-	wg.Go(func() { a.members, a.cluster, a.listErr = list(ctx, c) })
+	wg.Go(func() { a.status, a.statusErr = getStatus(ctx, c) })
+	wg.Go(func() { a.members, a.cluster, a.listErr = listMembers(ctx, c) })
 	wg.Go(func() { a.auth, a.authErr = authStatus(ctx, c) })
 	wg.Wait()
 	return a
@@ -118,11 +118,11 @@ func (e *Etcd) ask(ctx context.Context, endpoint string) answer {
 
 // mergeResults builds a View with the member list of the member that has the highest applied index. Each list
 // is linearizable at the time of its own read, so the latest one wins.
-func merge(endpoints []string, answers []answer) View {
+func mergeResults(endpoints []string, results []endpointResult) View {
 	v := View{Status: map[string]Status{}, Errs: map[string]error{}}
-	var best *answer
-	for i := range answers {
-		a := &answers[i]
+	var best *endpointResult
+	for i := range results {
+		a := &results[i]
 		if a.statusErr != nil {
 			v.Errs[endpoints[i]] = a.statusErr
 		} else {
@@ -137,9 +137,9 @@ func merge(endpoints []string, answers []answer) View {
 		return v
 	}
 	v.ListErr = errors.New("no member confirmed the membership list with a quorum")
-	for i := range answers {
-		if answers[i].listErr != nil {
-			v.ListErr = fmt.Errorf("%w; %s: %w", v.ListErr, endpoints[i], answers[i].listErr)
+	for i := range results {
+		if results[i].listErr != nil {
+			v.ListErr = fmt.Errorf("%w; %s: %w", v.ListErr, endpoints[i], results[i].listErr)
 			break
 		}
 	}
@@ -147,9 +147,9 @@ func merge(endpoints []string, answers []answer) View {
 }
 
 // AddLearner implements Client.
-func (e *Etcd) AddLearner(ctx context.Context, endpoints []string, peerURL string) (ID, error) {
+func (e *EtcdClient) AddLearner(ctx context.Context, endpoints []string, peerURL string) (ID, error) {
 	var id ID
-	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
+	err := e.mutate(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		r, err := c.MemberAddAsLearner(ctx, []string{peerURL})
 		if err == nil {
 			id = ID(r.Member.GetID())
@@ -163,8 +163,8 @@ func (e *Etcd) AddLearner(ctx context.Context, endpoints []string, peerURL strin
 }
 
 // UpdatePeerURL implements Client.
-func (e *Etcd) UpdatePeerURL(ctx context.Context, endpoints []string, id ID, peerURL string) error {
-	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
+func (e *EtcdClient) UpdatePeerURL(ctx context.Context, endpoints []string, id ID, peerURL string) error {
+	err := e.mutate(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.MemberUpdate(ctx, uint64(id), []string{peerURL})
 		return err
 	})
@@ -175,8 +175,8 @@ func (e *Etcd) UpdatePeerURL(ctx context.Context, endpoints []string, id ID, pee
 }
 
 // Promote implements Client.
-func (e *Etcd) Promote(ctx context.Context, endpoints []string, id ID) error {
-	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
+func (e *EtcdClient) Promote(ctx context.Context, endpoints []string, id ID) error {
+	err := e.mutate(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.MemberPromote(ctx, uint64(id))
 		return err
 	})
@@ -187,8 +187,8 @@ func (e *Etcd) Promote(ctx context.Context, endpoints []string, id ID) error {
 }
 
 // Remove implements Client.
-func (e *Etcd) Remove(ctx context.Context, endpoints []string, id ID) error {
-	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
+func (e *EtcdClient) Remove(ctx context.Context, endpoints []string, id ID) error {
+	err := e.mutate(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.MemberRemove(ctx, uint64(id))
 		return err
 	})
@@ -199,8 +199,8 @@ func (e *Etcd) Remove(ctx context.Context, endpoints []string, id ID) error {
 }
 
 // MoveLeader implements Client.
-func (e *Etcd) MoveLeader(ctx context.Context, leaderEndpoint string, to ID) error {
-	err := e.change(ctx, []string{leaderEndpoint}, func(ctx context.Context, c *clientv3.Client) error {
+func (e *EtcdClient) MoveLeader(ctx context.Context, leaderEndpoint string, to ID) error {
+	err := e.mutate(ctx, []string{leaderEndpoint}, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.MoveLeader(ctx, uint64(to))
 		return err
 	})
@@ -212,7 +212,7 @@ func (e *Etcd) MoveLeader(ctx context.Context, leaderEndpoint string, to ID) err
 
 // mutate runs fn with a client that balances over the endpoints. It does not retry, because the next
 // reconcile observes the cluster before it tries again.
-func (e *Etcd) change(ctx context.Context, endpoints []string, fn func(context.Context, *clientv3.Client) error) error {
+func (e *EtcdClient) mutate(ctx context.Context, endpoints []string, fn func(context.Context, *clientv3.Client) error) error {
 	ctx, cancel := context.WithTimeout(ctx, e.options.ChangeTimeout)
 	defer cancel()
 	c, err := e.dial(ctx, endpoints...)
@@ -220,14 +220,14 @@ func (e *Etcd) change(ctx context.Context, endpoints []string, fn func(context.C
 		return err
 	}
 	defer c.Close()
-	return translate(fn(e.sessions.of(e.credentials).with(ctx), c))
+	return translateError(fn(e.sessions.get(e.credentials).attachToken(ctx), c))
 }
 
 // maxResponseBytes replaces gRPC's default of 4 MiB. Lists grow with the number of keyspaces, and
 // those of older members include every CA bundle.
 const maxResponseBytes = 256 << 20
 
-func (e *Etcd) dial(ctx context.Context, endpoints ...string) (*clientv3.Client, error) {
+func (e *EtcdClient) dial(ctx context.Context, endpoints ...string) (*clientv3.Client, error) {
 	if len(endpoints) == 0 {
 		return nil, errors.New("no endpoints to connect to")
 	}
@@ -248,66 +248,66 @@ func (e *Etcd) dial(ctx context.Context, endpoints ...string) (*clientv3.Client,
 
 // gRPC response headers with which a member extends etcd's Status response.
 const (
-	headerCluster   = "metastore-cluster"
-	headerMember    = "metastore-member"
-	headerVersion   = "metastore-version"
-	headerCommitted = "metastore-committed"
-	headerLogIndex  = "metastore-log-index"
-	headerLogTerm   = "metastore-log-term"
-	headerOtherLogs = "metastore-other-logs"
-	headerSettings  = "metastore-settings"
-	headerWritten   = "metastore-written"
+	headerCluster          = "metastore-cluster"
+	headerMember           = "metastore-member"
+	headerVersion          = "metastore-version"
+	headerCommitted        = "metastore-committed"
+	headerLogIndex         = "metastore-log-index"
+	headerLogTerm          = "metastore-log-term"
+	headerGroupLogs        = "metastore-other-logs"
+	headerSettings         = "metastore-settings"
+	headerWriteFingerprint = "metastore-written"
 )
 
-func status(ctx context.Context, c *clientv3.Client) (Status, error) {
+func getStatus(ctx context.Context, c *clientv3.Client) (Status, error) {
 	var header metadata.MD
 	r, err := pb.NewMaintenanceClient(c.ActiveConnection()).Status(ctx, &pb.StatusRequest{}, grpc.Header(&header))
 	if err != nil {
-		if s, ok := withoutLeader(header); ok {
+		if s, ok := leaderlessStatus(header); ok {
 			return s, nil
 		}
 		return Status{}, fmt.Errorf("status: %w", err)
 	}
 	s := Status{
-		ID:           ID(r.Header.GetMemberId()),
-		ClusterID:    r.Header.GetClusterId(),
-		Leader:       ID(r.Leader),
-		Learner:      r.IsLearner,
-		Version:      strings.Join(header.Get(headerVersion), ""),
-		RaftIndex:    r.RaftIndex,
-		AppliedIndex: r.RaftAppliedIndex,
-		RaftTerm:     r.RaftTerm,
-		LogTerm:      number(header, headerLogTerm),
-		LogIndex:     number(header, headerLogIndex),
-		OtherLogs:    otherLogs(header),
-		Settings:     strings.Join(header.Get(headerSettings), ""),
-		DBSizeBytes:  r.DbSize,
-		DBUsedBytes:  r.DbSizeInUse,
-		QuotaBytes:   r.DbSizeQuota,
-		Revision:     r.Header.GetRevision(),
-		Written:      strings.Join(header.Get(headerWritten), ""),
-		Alarms:       alarms(r.Errors),
-		Errors:       r.Errors,
+		ID:               ID(r.Header.GetMemberId()),
+		ClusterID:        r.Header.GetClusterId(),
+		Leader:           ID(r.Leader),
+		Learner:          r.IsLearner,
+		Version:          strings.Join(header.Get(headerVersion), ""),
+		RaftIndex:        r.RaftIndex,
+		AppliedIndex:     r.RaftAppliedIndex,
+		RaftTerm:         r.RaftTerm,
+		LogTerm:          uintHeader(header, headerLogTerm),
+		LogIndex:         uintHeader(header, headerLogIndex),
+		GroupLogs:        parseGroupLogs(header),
+		Settings:         strings.Join(header.Get(headerSettings), ""),
+		DBSizeBytes:      r.DbSize,
+		DBUsedBytes:      r.DbSizeInUse,
+		QuotaBytes:       r.DbSizeQuota,
+		Revision:         r.Header.GetRevision(),
+		WriteFingerprint: strings.Join(header.Get(headerWriteFingerprint), ""),
+		Alarms:           parseAlarms(r.Errors),
+		Errors:           r.Errors,
 	}
-	s.Compacted = compacted(ctx, c, s)
+	s.Compacted = isFullyCompacted(ctx, c, s)
 	return s, nil
 }
 
 // leaderlessStatus builds the status of a member that has started but has no leader. Such a member fails the
 // Status RPC, because its state may be stale, but its response headers still report where its Raft log ends.
-func withoutLeader(header metadata.MD) (s Status, ok bool) {
+func leaderlessStatus(header metadata.MD) (s Status, ok bool) {
 	s = Status{
-		ID: ID(number(header, headerMember)), ClusterID: number(header, headerCluster),
+		ID: ID(uintHeader(header, headerMember)), ClusterID: uintHeader(header, headerCluster),
 		Version:   strings.Join(header.Get(headerVersion), ""),
-		RaftIndex: number(header, headerCommitted),
-		LogTerm:   number(header, headerLogTerm), LogIndex: number(header, headerLogIndex), OtherLogs: otherLogs(header),
+		RaftIndex: uintHeader(header, headerCommitted),
+		LogTerm:   uintHeader(header, headerLogTerm), LogIndex: uintHeader(header, headerLogIndex), GroupLogs: parseGroupLogs(header),
 		Settings: strings.Join(header.Get(headerSettings), ""),
 		Errors:   []string{rpctypes.ErrNoLeader.Error()},
 	}
 	return s, s.ID != 0
 }
 
-func number(header metadata.MD, name string) uint64 {
+func uintHeader(header metadata.MD, name string) uint64 {
 	for _, text := range header.Get(name) {
 		if n, err := strconv.ParseUint(text, 10, 64); err == nil {
 			return n
@@ -318,12 +318,12 @@ func number(header metadata.MD, name string) uint64 {
 
 // parseGroupLogs parses a header such as "2:7/31 3:6/40", which means that the log of group 2 ends at term 7,
 // index 31. Older members do not send the header.
-func otherLogs(header metadata.MD) map[int]LogEnd {
-	if len(header.Get(headerOtherLogs)) == 0 {
+func parseGroupLogs(header metadata.MD) map[int]LogEnd {
+	if len(header.Get(headerGroupLogs)) == 0 {
 		return nil
 	}
 	logs := map[int]LogEnd{}
-	for _, text := range strings.Fields(strings.Join(header.Get(headerOtherLogs), " ")) {
+	for _, text := range strings.Fields(strings.Join(header.Get(headerGroupLogs), " ")) {
 		var group int
 		var end LogEnd
 		if _, err := fmt.Sscanf(text, "%d:%d/%d", &group, &end.Term, &end.Index); err == nil {
@@ -333,7 +333,7 @@ func otherLogs(header metadata.MD) map[int]LogEnd {
 	return logs
 }
 
-func list(ctx context.Context, c *clientv3.Client) (members []Member, cluster uint64, err error) {
+func listMembers(ctx context.Context, c *clientv3.Client) (members []Member, cluster uint64, err error) {
 	r, err := c.MemberList(ctx)
 	if err != nil {
 		return nil, 0, fmt.Errorf("member list: %w", err)
@@ -360,7 +360,7 @@ func fromWire(m *pb.Member) Member {
 }
 
 // translateError maps the errors that callers branch on to this package's sentinels.
-func translate(err error) error {
+func translateError(err error) error {
 	switch {
 	case errors.Is(err, rpctypes.ErrMemberNotFound):
 		return ErrNotFound

@@ -36,7 +36,7 @@ func (s *server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	return s.status, grpc.SetHeader(ctx, metadata.Pairs(headerVersion, "0.2.0", headerLogIndex, "31", headerLogTerm, "3", headerOtherLogs, "2:3/7 4:2/9", headerSettings, "{}", headerWritten, "7f"))
+	return s.status, grpc.SetHeader(ctx, metadata.Pairs(headerVersion, "0.2.0", headerLogIndex, "31", headerLogTerm, "3", headerGroupLogs, "2:3/7 4:2/9", headerSettings, "{}", headerWriteFingerprint, "7f"))
 }
 
 func (s *server) MemberList(_ context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
@@ -94,46 +94,46 @@ func serveWith(t *testing.T, s interface {
 	return "http://" + l.Addr().String()
 }
 
-func answering(id, applied uint64) *pb.StatusResponse {
+func statusResponse(id, applied uint64) *pb.StatusResponse {
 	return &pb.StatusResponse{
 		Header: &pb.ResponseHeader{ClusterId: 0xc, MemberId: id}, Leader: 1, Version: "3.7.3",
 		RaftIndex: applied + 1, RaftAppliedIndex: applied, RaftTerm: 3, DbSize: 9,
 	}
 }
 
-func TestLookTakesTheListOfTheMemberFurthestAhead(t *testing.T) {
-	old := serve(t, &server{status: answering(1, 10), members: []*pb.Member{{ID: 1}}})
-	ahead := serve(t, &server{status: answering(2, 20), members: []*pb.Member{{ID: 2, IsLearner: true}, {ID: 1, Name: "x-0"}}})
-	cut := serve(t, &server{status: answering(3, 30)})
-	v := NewEtcd(Options{}).Look(t.Context(), []string{old, ahead, cut})
+func TestObserveUsesTheNewestMemberList(t *testing.T) {
+	old := serve(t, &server{status: statusResponse(1, 10), members: []*pb.Member{{ID: 1}}})
+	ahead := serve(t, &server{status: statusResponse(2, 20), members: []*pb.Member{{ID: 2, IsLearner: true}, {ID: 1, Name: "x-0"}}})
+	cut := serve(t, &server{status: statusResponse(3, 30)})
+	v := NewEtcdClient(Options{}).Observe(t.Context(), []string{old, ahead, cut})
 	if v.ListErr != nil || len(v.Members) != 2 || v.Members[0].ID != 1 || !v.Members[1].Learner {
 		t.Fatalf("members %+v, %v", v.Members, v.ListErr)
 	}
-	if logs := v.Status[cut].OtherLogs; !maps.Equal(logs, map[int]LogEnd{2: {Term: 3, Index: 7}, 4: {Term: 2, Index: 9}}) {
+	if logs := v.Status[cut].GroupLogs; !maps.Equal(logs, map[int]LogEnd{2: {Term: 3, Index: 7}, 4: {Term: 2, Index: 9}}) {
 		t.Errorf("the logs of the other groups end with %v", logs)
 	}
 	if len(v.Status) != 3 || v.Status[cut].ID != 3 || v.Status[cut].AppliedIndex != 30 || v.Status[cut].ClusterID != 0xc || v.Status[cut].LogIndex != 31 || v.Status[cut].LogTerm != 3 ||
-		v.Status[cut].Version != "0.2.0" || v.Status[cut].Written != "7f" {
+		v.Status[cut].Version != "0.2.0" || v.Status[cut].WriteFingerprint != "7f" {
 		t.Fatalf("status %+v, errors %v", v.Status, v.Errs)
 	}
 }
 
-func TestLookWithoutQuorumHasNoList(t *testing.T) {
-	cut := serve(t, &server{status: answering(3, 30)})
-	v := NewEtcd(Options{}).Look(t.Context(), []string{cut})
+func TestObserveWithoutQuorumHasNoList(t *testing.T) {
+	cut := serve(t, &server{status: statusResponse(3, 30)})
+	v := NewEtcdClient(Options{}).Observe(t.Context(), []string{cut})
 	if v.ListErr == nil || len(v.Members) != 0 || v.Status[cut].ID != 3 {
 		t.Fatalf("%+v", v)
 	}
 }
 
-func TestLookCostsOneTimeoutHoweverManyMembersHang(t *testing.T) {
+func TestObserveCostsOneTimeoutHoweverManyMembersHang(t *testing.T) {
 	endpoints := []string{"http://127.0.0.1:1"}
 	for range 5 {
 		endpoints = append(endpoints, serve(t, &server{hang: true, members: []*pb.Member{{ID: 1}}}))
 	}
-	alive := serve(t, &server{status: answering(1, 10), members: []*pb.Member{{ID: 1}}})
+	alive := serve(t, &server{status: statusResponse(1, 10), members: []*pb.Member{{ID: 1}}})
 	began := time.Now()
-	v := NewEtcd(Options{}).Look(t.Context(), append(endpoints, alive))
+	v := NewEtcdClient(Options{}).Observe(t.Context(), append(endpoints, alive))
 	if spent := time.Since(began); spent > 8*time.Second { // five sequential timeouts would take 10 s
 		t.Errorf("took %v", spent)
 	}
@@ -142,10 +142,10 @@ func TestLookCostsOneTimeoutHoweverManyMembersHang(t *testing.T) {
 	}
 }
 
-func TestChangesTranslateWhatCallersBranchOn(t *testing.T) {
+func TestMembershipErrorsAreTranslated(t *testing.T) {
 	s := &server{promote: rpctypes.ErrGRPCLearnerNotReady, added: make(chan *pb.MemberAddRequest, 1)}
 	endpoint := serve(t, s)
-	e := NewEtcd(Options{})
+	e := NewEtcdClient(Options{})
 	if err := e.Promote(t.Context(), []string{endpoint}, 1); !errors.Is(err, ErrNotReady) {
 		t.Errorf("promote: %v", err)
 	}
@@ -162,30 +162,30 @@ func TestChangesTranslateWhatCallersBranchOn(t *testing.T) {
 }
 
 func TestNoEndpointIsAnError(t *testing.T) {
-	if err := NewEtcd(Options{}).Promote(t.Context(), nil, 1); err == nil {
+	if err := NewEtcdClient(Options{}).Promote(t.Context(), nil, 1); err == nil {
 		t.Error("promoted without an endpoint")
 	}
-	if v := NewEtcd(Options{}).Look(t.Context(), nil); v.ListErr == nil {
+	if v := NewEtcdClient(Options{}).Observe(t.Context(), nil); v.ListErr == nil {
 		t.Error("a list from nobody")
 	}
 }
 
 // An older member does not report the logs of other groups, which is not the same as having none.
-func TestOtherLogsOfOlderMembers(t *testing.T) {
-	if logs := otherLogs(metadata.Pairs(headerLogIndex, "31")); logs != nil {
+func TestGroupLogsOfOlderMembers(t *testing.T) {
+	if logs := parseGroupLogs(metadata.Pairs(headerLogIndex, "31")); logs != nil {
 		t.Errorf("an older member has %v", logs)
 	}
-	if logs := otherLogs(metadata.Pairs(headerOtherLogs, "")); logs == nil || len(logs) > 0 {
+	if logs := parseGroupLogs(metadata.Pairs(headerGroupLogs, "")); logs == nil || len(logs) > 0 {
 		t.Errorf("a member without other groups has %#v", logs)
 	}
 }
 
-func TestOnlyTemporaryRefusalsAreErrNotReady(t *testing.T) {
+func TestOnlyTransientErrorsAreErrNotReady(t *testing.T) {
 	for refusal, want := range map[error]bool{
 		rpctypes.ErrGRPCUnhealthy: true, rpctypes.ErrGRPCMemberNotEnoughStarted: true, rpctypes.ErrGRPCNoLeader: true, rpctypes.ErrGRPCNotLeader: true,
 		rpctypes.ErrGRPCTimeout: false, rpctypes.ErrGRPCMemberNotLearner: false,
 	} {
-		err := NewEtcd(Options{}).Promote(t.Context(), []string{serve(t, &server{promote: refusal})}, 1)
+		err := NewEtcdClient(Options{}).Promote(t.Context(), []string{serve(t, &server{promote: refusal})}, 1)
 		if errors.Is(err, ErrNotReady) != want || !errors.Is(err, rpctypes.Error(refusal)) {
 			t.Errorf("%v became %v", refusal, err)
 		}

@@ -28,13 +28,13 @@ var (
 	ErrMoving = errors.New("the keyspace is still moving")
 	// ErrMoveStarted wraps ErrMoving if this call started the move. If an earlier call had also started a
 	// move, that move has failed.
-	ErrMoveBegun = fmt.Errorf("%w: this request started the move", ErrMoving)
+	ErrMoveStarted = fmt.Errorf("%w: this request started the move", ErrMoving)
 )
 
 // Groups manages the Raft groups of a cluster, as the administrator of the default keyspace.
 type Groups interface {
 	// Load returns the cumulative load of all members since they started. endpoints has one entry per member.
-	Work(ctx context.Context, endpoints map[ID]string) (Work, error)
+	Load(ctx context.Context, endpoints map[ID]string) (Load, error)
 	// AddGroup creates a Raft group, and returns its ID once the group is usable. The group may exist even if
 	// an error is returned.
 	AddGroup(ctx context.Context, endpoints []string) (uint32, error)
@@ -45,12 +45,12 @@ type Groups interface {
 }
 
 // Load is the placement of a cluster's keyspaces, and the cumulative load on its members since they started.
-type Work struct {
+type Load struct {
 	Groups []Group
 	// Keyspaces excludes the default keyspace.
 	Keyspaces []PlacedKeyspace
 	// CPU is the CPU usage of each member.
-	Processors map[ID]Processors
+	CPU map[ID]CPUUsage
 	// Upgraded is true if the cluster runs at the newest feature level of all its members, so that no upgrade
 	// is pending.
 	Upgraded bool
@@ -74,15 +74,15 @@ type PlacedKeyspace struct {
 }
 
 // CPUUsage is the CPU usage of a member's process.
-type Processors struct {
+type CPUUsage struct {
 	// Seconds is the total CPU time, and Count is the number of CPUs that the process may use (GOMAXPROCS).
 	Seconds, Count float64
 }
 
 // Load implements Groups.
-func (e *Etcd) Work(ctx context.Context, endpoints map[ID]string) (Work, error) {
-	var out Work
-	err := e.administer(ctx, slices.Sorted(maps.Values(endpoints)), func(ctx context.Context, c grpc.ClientConnInterface) error {
+func (e *EtcdClient) Load(ctx context.Context, endpoints map[ID]string) (Load, error) {
+	var out Load
+	err := e.callAsAdmin(ctx, slices.Sorted(maps.Values(endpoints)), func(ctx context.Context, c grpc.ClientConnInterface) error {
 		groups, err := metastorepb.NewGroupsClient(c).List(ctx, &metastorepb.GroupListRequest{})
 		if err != nil {
 			return err
@@ -95,7 +95,7 @@ func (e *Etcd) Work(ctx context.Context, endpoints map[ID]string) (Work, error) 
 		if err != nil {
 			return err
 		}
-		out = Work{Upgraded: upgraded(levels)}
+		out = Load{Upgraded: isUpgraded(levels)}
 		for _, g := range groups.GetGroups() {
 			out.Groups = append(out.Groups, Group{ID: g.GetId(), Leader: ID(g.GetLeader())})
 		}
@@ -107,24 +107,24 @@ func (e *Etcd) Work(ctx context.Context, endpoints map[ID]string) (Work, error) 
 		return nil
 	})
 	if err == nil {
-		out.Processors, err = e.processors(ctx, endpoints)
+		out.CPU, err = e.cpuUsage(ctx, endpoints)
 	}
 	if err != nil {
-		return Work{}, fmt.Errorf("get the load of the Raft groups: %w", err)
+		return Load{}, fmt.Errorf("get the load of the Raft groups: %w", err)
 	}
 	return out, nil
 }
 
 // isUpgraded reports whether the cluster runs at the newest feature level, and all members report that level.
-func upgraded(r *metastorepb.UpgradeStatusResponse) bool {
+func isUpgraded(r *metastorepb.UpgradeStatusResponse) bool {
 	return len(r.GetMembers()) > 0 && r.GetLevel() == r.GetNewestLevel() &&
 		!slices.ContainsFunc(r.GetMembers(), func(m *metastorepb.MemberLevel) bool { return m.GetLevel() != r.GetLevel() })
 }
 
 // AddGroup implements Groups.
-func (e *Etcd) AddGroup(ctx context.Context, endpoints []string) (uint32, error) {
+func (e *EtcdClient) AddGroup(ctx context.Context, endpoints []string) (uint32, error) {
 	var id uint32
-	err := e.administer(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
+	err := e.callAsAdmin(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
 		r, err := metastorepb.NewGroupsClient(c).Add(ctx, &metastorepb.GroupAddRequest{})
 		id = r.GetGroup().GetId()
 		return err
@@ -136,8 +136,8 @@ func (e *Etcd) AddGroup(ctx context.Context, endpoints []string) (uint32, error)
 }
 
 // MoveKeyspace implements Groups.
-func (e *Etcd) MoveKeyspace(ctx context.Context, endpoints []string, name string, to uint32) error {
-	err := e.administer(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
+func (e *EtcdClient) MoveKeyspace(ctx context.Context, endpoints []string, name string, to uint32) error {
+	err := e.callAsAdmin(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
 		_, err := metastorepb.NewKeyspacesClient(c).Move(ctx, &metastorepb.KeyspaceMoveRequest{Name: name, Group: to})
 		return err
 	})
@@ -145,7 +145,7 @@ func (e *Etcd) MoveKeyspace(ctx context.Context, endpoints []string, name string
 	case codes.OK:
 		return nil
 	case codes.DeadlineExceeded:
-		return fmt.Errorf("%w: %w", ErrMoveBegun, err)
+		return fmt.Errorf("%w: %w", ErrMoveStarted, err)
 	// FailedPrecondition means that the keyspace is already moving, and Unavailable that the outcome is
 	// unknown.
 	case codes.FailedPrecondition, codes.Unavailable:
@@ -156,24 +156,24 @@ func (e *Etcd) MoveKeyspace(ctx context.Context, endpoints []string, name string
 
 // The member metrics from which CPUUsage is read.
 const (
-	metricSeconds = "process_cpu_seconds_total"
-	metricCount   = "go_sched_gomaxprocs_threads"
+	metricCPUSeconds = "process_cpu_seconds_total"
+	metricGOMAXPROCS = "go_sched_gomaxprocs_threads"
 	// maxMetricsBytes limits the size of a metrics response. Real responses are smaller.
-	mostMetrics = 16 << 20
+	maxMetricsBytes = 16 << 20
 )
 
 // cpuUsage scrapes all members concurrently.
-func (e *Etcd) processors(ctx context.Context, endpoints map[ID]string) (map[ID]Processors, error) {
+func (e *EtcdClient) cpuUsage(ctx context.Context, endpoints map[ID]string) (map[ID]CPUUsage, error) {
 	ctx, cancel := context.WithTimeout(ctx, e.options.ChangeTimeout) // a busy member may respond slowly
 	defer cancel()
 	transport := &http.Transport{TLSClientConfig: e.credentials.TLS.Clone(), DisableKeepAlives: true}
 	defer transport.CloseIdleConnections()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	out, failed := map[ID]Processors{}, error(nil)
+	out, failed := map[ID]CPUUsage{}, error(nil)
 	for id, endpoint := range endpoints {
 		wg.Go(func() {
-			used, err := processorsOf(ctx, transport, endpoint)
+			used, err := scrapeCPUUsage(ctx, transport, endpoint)
 			mu.Lock()
 			defer mu.Unlock()
 			out[id], failed = used, errors.Join(failed, err)
@@ -183,31 +183,31 @@ func (e *Etcd) processors(ctx context.Context, endpoints map[ID]string) (map[ID]
 	return out, failed
 }
 
-func processorsOf(ctx context.Context, transport http.RoundTripper, endpoint string) (Processors, error) {
+func scrapeCPUUsage(ctx context.Context, transport http.RoundTripper, endpoint string) (CPUUsage, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, endpoint+"/metrics", http.NoBody)
 	if err != nil {
-		return Processors{}, err
+		return CPUUsage{}, err
 	}
-	answer, err := transport.RoundTrip(r)
+	resp, err := transport.RoundTrip(r)
 	if err != nil {
-		return Processors{}, fmt.Errorf("read the metrics of %s: %w", endpoint, err)
+		return CPUUsage{}, fmt.Errorf("read the metrics of %s: %w", endpoint, err)
 	}
-	defer answer.Body.Close()
-	found := map[string]float64{}
-	lines := bufio.NewScanner(io.LimitReader(answer.Body, mostMetrics))
+	defer resp.Body.Close()
+	values := map[string]float64{}
+	lines := bufio.NewScanner(io.LimitReader(resp.Body, maxMetricsBytes))
 	for lines.Scan() {
 		name, text, _ := strings.Cut(lines.Text(), " ")
-		if name == metricSeconds || name == metricCount {
-			if found[name], err = strconv.ParseFloat(text, 64); err != nil {
-				return Processors{}, fmt.Errorf("%s: parse metric %s: %w", endpoint, name, err)
+		if name == metricCPUSeconds || name == metricGOMAXPROCS {
+			if values[name], err = strconv.ParseFloat(text, 64); err != nil {
+				return CPUUsage{}, fmt.Errorf("%s: parse metric %s: %w", endpoint, name, err)
 			}
 		}
 	}
 	if err := lines.Err(); err != nil {
-		return Processors{}, fmt.Errorf("read the metrics of %s: %w", endpoint, err)
+		return CPUUsage{}, fmt.Errorf("read the metrics of %s: %w", endpoint, err)
 	}
-	if len(found) < 2 {
-		return Processors{}, fmt.Errorf("%s responded with %s and no CPU metrics", endpoint, answer.Status)
+	if len(values) < 2 {
+		return CPUUsage{}, fmt.Errorf("%s responded with %s and no CPU metrics", endpoint, resp.Status)
 	}
-	return Processors{Seconds: found[metricSeconds], Count: found[metricCount]}, nil
+	return CPUUsage{Seconds: values[metricCPUSeconds], Count: values[metricGOMAXPROCS]}, nil
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // multiGroupServer is a fake member of a cluster with two Raft groups.
-type spread struct {
+type multiGroupServer struct {
 	metastorepb.UnimplementedKeyspacesServer
 	metastorepb.UnimplementedGroupsServer
 	metastorepb.UnimplementedUpgradesServer
@@ -29,37 +29,37 @@ type spread struct {
 
 // The services have two methods of the same name, so each has a type of its own.
 type (
-	spreadKeyspaces struct{ *spread }
-	spreadGroups    struct{ *spread }
+	multiGroupKeyspaces struct{ *multiGroupServer }
+	multiGroupGroups    struct{ *multiGroupServer }
 )
 
-func (s spreadKeyspaces) List(context.Context, *metastorepb.KeyspaceListRequest) (*metastorepb.KeyspaceListResponse, error) {
+func (s multiGroupKeyspaces) List(context.Context, *metastorepb.KeyspaceListRequest) (*metastorepb.KeyspaceListResponse, error) {
 	return &metastorepb.KeyspaceListResponse{Keyspaces: []*metastorepb.Keyspace{
 		{Name: "a", Id: 3, Group: 2, Revision: 5, SizeBytes: 6}, {Name: "half", Group: 1, Importing: true},
 	}}, nil
 }
 
-func (s spreadKeyspaces) Move(context.Context, *metastorepb.KeyspaceMoveRequest) (*metastorepb.KeyspaceMoveResponse, error) {
+func (s multiGroupKeyspaces) Move(context.Context, *metastorepb.KeyspaceMoveRequest) (*metastorepb.KeyspaceMoveResponse, error) {
 	return &metastorepb.KeyspaceMoveResponse{}, s.move
 }
 
-func (s spreadGroups) List(context.Context, *metastorepb.GroupListRequest) (*metastorepb.GroupListResponse, error) {
+func (s multiGroupGroups) List(context.Context, *metastorepb.GroupListRequest) (*metastorepb.GroupListResponse, error) {
 	return &metastorepb.GroupListResponse{Groups: []*metastorepb.Group{{Id: 1, Leader: 7}, {Id: 2}}}, nil
 }
 
-func (s spreadGroups) Add(context.Context, *metastorepb.GroupAddRequest) (*metastorepb.GroupAddResponse, error) {
+func (s multiGroupGroups) Add(context.Context, *metastorepb.GroupAddRequest) (*metastorepb.GroupAddResponse, error) {
 	return &metastorepb.GroupAddResponse{Group: &metastorepb.Group{Id: 3}}, nil
 }
 
-func (s *spread) Status(context.Context, *metastorepb.UpgradeStatusRequest) (*metastorepb.UpgradeStatusResponse, error) {
+func (s *multiGroupServer) Status(context.Context, *metastorepb.UpgradeStatusRequest) (*metastorepb.UpgradeStatusResponse, error) {
 	return &metastorepb.UpgradeStatusResponse{Level: 4, NewestLevel: s.newest, Members: []*metastorepb.MemberLevel{{Id: 7, Level: s.newest}}}, nil
 }
 
 // serve serves gRPC and metrics on one address, as members do.
-func (s *spread) serve(t *testing.T) string {
+func (s *multiGroupServer) serve(t *testing.T) string {
 	calls := grpc.NewServer()
-	metastorepb.RegisterKeyspacesServer(calls, spreadKeyspaces{s})
-	metastorepb.RegisterGroupsServer(calls, spreadGroups{s})
+	metastorepb.RegisterKeyspacesServer(calls, multiGroupKeyspaces{s})
+	metastorepb.RegisterGroupsServer(calls, multiGroupGroups{s})
 	metastorepb.RegisterUpgradesServer(calls, s)
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
@@ -81,37 +81,37 @@ process_cpu_seconds_total 12.5
 go_sched_gomaxprocs_threads 4
 `
 
-func TestWork(t *testing.T) {
-	s := &spread{newest: 4, metrics: someMetrics}
-	endpoint, e := s.serve(t), NewEtcd(Options{})
-	got, err := e.Work(t.Context(), map[ID]string{7: endpoint})
-	want := Work{
+func TestLoad(t *testing.T) {
+	s := &multiGroupServer{newest: 4, metrics: someMetrics}
+	endpoint, e := s.serve(t), NewEtcdClient(Options{})
+	got, err := e.Load(t.Context(), map[ID]string{7: endpoint})
+	want := Load{
 		Upgraded: true, Groups: []Group{{ID: 1, Leader: 7}, {ID: 2}}, Keyspaces: []PlacedKeyspace{{Name: "a", ID: 3, Group: 2, Revision: 5, SizeBytes: 6}},
-		Processors: map[ID]Processors{7: {Seconds: 12.5, Count: 4}},
+		CPU: map[ID]CPUUsage{7: {Seconds: 12.5, Count: 4}},
 	}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	s.newest = 5
-	if got, err := e.Work(t.Context(), map[ID]string{7: endpoint}); err != nil || got.Upgraded {
+	if got, err := e.Load(t.Context(), map[ID]string{7: endpoint}); err != nil || got.Upgraded {
 		t.Errorf("before the upgrade is finished: %+v, %v", got, err)
 	}
 	s.metrics = "process_cpu_seconds_total 12.5\n"
-	if _, err := e.Work(t.Context(), map[ID]string{7: endpoint}); err == nil {
+	if _, err := e.Load(t.Context(), map[ID]string{7: endpoint}); err == nil {
 		t.Error("a member that does not tell its processors counts as one that does")
 	}
 }
 
 func TestGroupsChange(t *testing.T) {
-	s := &spread{}
-	endpoints, e := []string{s.serve(t)}, NewEtcd(Options{})
+	s := &multiGroupServer{}
+	endpoints, e := []string{s.serve(t)}, NewEtcdClient(Options{})
 	if id, err := e.AddGroup(t.Context(), endpoints); id != 3 || err != nil {
 		t.Errorf("added group %d, %v", id, err)
 	}
 	for code, moving := range map[codes.Code]bool{codes.OK: false, codes.DeadlineExceeded: true, codes.FailedPrecondition: true, codes.Unavailable: true, codes.Unknown: false} {
 		s.move = grpcstatus.Error(code, "as the server says")
 		if err := e.MoveKeyspace(t.Context(), endpoints, "a", 2); errors.Is(err, ErrMoving) != moving || (err == nil) != (code == codes.OK) ||
-			errors.Is(err, ErrMoveBegun) != (code == codes.DeadlineExceeded) {
+			errors.Is(err, ErrMoveStarted) != (code == codes.DeadlineExceeded) {
 			t.Errorf("%s: got %v", code, err)
 		}
 	}

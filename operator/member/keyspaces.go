@@ -16,13 +16,13 @@ import (
 )
 
 // ErrKeyspaceNotFound is returned if the cluster has no keyspace with that name.
-var ErrNoKeyspace = errors.New("the cluster has no such keyspace")
+var ErrKeyspaceNotFound = errors.New("the cluster has no such keyspace")
 
 // ErrKeyspaceDeleted wraps ErrKeyspaceNotFound for a soft-deleted keyspace, which can still be recovered.
-var ErrKeyspaceDeleted = fmt.Errorf("%w, but a deleted one is still recoverable", ErrNoKeyspace)
+var ErrKeyspaceDeleted = fmt.Errorf("%w, but a deleted one is still recoverable", ErrKeyspaceNotFound)
 
 // ErrKeyspacesUnsupported is returned if the members' version does not support keyspaces.
-var ErrNoKeyspaces = errors.New("this version does not support keyspaces")
+var ErrKeyspacesUnsupported = errors.New("this version does not support keyspaces")
 
 // MaxClientCABytes is the size limit of KeyspaceSettings.ClientCA.
 const MaxClientCABytes = metastorepb.MaxClientCABytes
@@ -79,7 +79,7 @@ func (s KeyspaceSettings) Equal(o KeyspaceSettings) bool {
 
 // diff returns a request with only the settings that differ from the given ones. Older members reject
 // settings that they do not know, even unchanged ones.
-func (s KeyspaceSettings) change(from KeyspaceSettings) *metastorepb.KeyspaceSettings {
+func (s KeyspaceSettings) diff(from KeyspaceSettings) *metastorepb.KeyspaceSettings {
 	differing := func(from, to int64) *int64 {
 		if from == to {
 			return nil
@@ -98,12 +98,12 @@ func (s KeyspaceSettings) change(from KeyspaceSettings) *metastorepb.KeyspaceSet
 	return out
 }
 
-var _ Keyspaces = (*Etcd)(nil)
+var _ Keyspaces = (*EtcdClient)(nil)
 
 // Keyspace implements Keyspaces.
-func (e *Etcd) Keyspace(ctx context.Context, endpoints []string, name string) (Keyspace, error) {
+func (e *EtcdClient) Keyspace(ctx context.Context, endpoints []string, name string) (Keyspace, error) {
 	var out Keyspace
-	err := e.manage(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
+	err := e.callKeyspaces(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
 		r, err := c.Get(ctx, &metastorepb.KeyspaceGetRequest{Name: name})
 		if grpcstatus.Code(err) == codes.NotFound {
 			return cmp.Or(checkDeleted(ctx, c, name), err)
@@ -133,15 +133,15 @@ func (e *Etcd) Keyspace(ctx context.Context, endpoints []string, name string) (K
 
 // HighestKeyspaceRevision returns the highest revision of any non-default keyspace, or 0 if there is none. It
 // does not require a quorum.
-func (e *Etcd) HighestKeyspaceRevision(ctx context.Context, endpoints []string) (highest int64, err error) {
-	err = e.manage(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
+func (e *EtcdClient) HighestKeyspaceRevision(ctx context.Context, endpoints []string) (highest int64, err error) {
+	err = e.callKeyspaces(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
 		r, err := c.List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true, OmitClientCa: true})
 		for _, k := range r.GetKeyspaces() {
 			highest = max(highest, k.GetRevision())
 		}
 		return err
 	})
-	if err != nil && !errors.Is(err, ErrNoKeyspaces) {
+	if err != nil && !errors.Is(err, ErrKeyspacesUnsupported) {
 		return 0, fmt.Errorf("list keyspaces: %w", err)
 	}
 	return highest, nil
@@ -161,9 +161,9 @@ func checkDeleted(ctx context.Context, c metastorepb.KeyspacesClient, name strin
 }
 
 // CreateKeyspace implements Keyspaces.
-func (e *Etcd) CreateKeyspace(ctx context.Context, endpoints []string, name string, s KeyspaceSettings) error {
-	err := e.manage(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
-		_, err := c.Create(ctx, &metastorepb.KeyspaceCreateRequest{Name: name, Settings: s.change(KeyspaceSettings{})})
+func (e *EtcdClient) CreateKeyspace(ctx context.Context, endpoints []string, name string, s KeyspaceSettings) error {
+	err := e.callKeyspaces(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
+		_, err := c.Create(ctx, &metastorepb.KeyspaceCreateRequest{Name: name, Settings: s.diff(KeyspaceSettings{})})
 		return err
 	})
 	if err != nil && grpcstatus.Code(err) != codes.AlreadyExists {
@@ -173,9 +173,9 @@ func (e *Etcd) CreateKeyspace(ctx context.Context, endpoints []string, name stri
 }
 
 // SetKeyspace implements Keyspaces.
-func (e *Etcd) SetKeyspace(ctx context.Context, endpoints []string, name string, from, to KeyspaceSettings) error {
-	err := e.manage(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
-		_, err := c.Set(ctx, &metastorepb.KeyspaceSetRequest{Name: name, Settings: to.change(from)})
+func (e *EtcdClient) SetKeyspace(ctx context.Context, endpoints []string, name string, from, to KeyspaceSettings) error {
+	err := e.callKeyspaces(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
+		_, err := c.Set(ctx, &metastorepb.KeyspaceSetRequest{Name: name, Settings: to.diff(from)})
 		return err
 	})
 	if err != nil {
@@ -185,8 +185,8 @@ func (e *Etcd) SetKeyspace(ctx context.Context, endpoints []string, name string,
 }
 
 // DisarmKeyspace implements Keyspaces.
-func (e *Etcd) DisarmKeyspace(ctx context.Context, endpoints []string, name string) error {
-	err := e.manage(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
+func (e *EtcdClient) DisarmKeyspace(ctx context.Context, endpoints []string, name string) error {
+	err := e.callKeyspaces(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
 		_, err := c.Disarm(ctx, &metastorepb.KeyspaceDisarmRequest{Name: name})
 		return err
 	})
@@ -197,31 +197,31 @@ func (e *Etcd) DisarmKeyspace(ctx context.Context, endpoints []string, name stri
 }
 
 // DeleteKeyspace implements Keyspaces.
-func (e *Etcd) DeleteKeyspace(ctx context.Context, endpoints []string, name string) error {
-	err := e.manage(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
+func (e *EtcdClient) DeleteKeyspace(ctx context.Context, endpoints []string, name string) error {
+	err := e.callKeyspaces(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
 		_, err := c.Delete(ctx, &metastorepb.KeyspaceDeleteRequest{Name: name})
 		return err
 	})
-	if err != nil && !errors.Is(err, ErrNoKeyspace) {
+	if err != nil && !errors.Is(err, ErrKeyspaceNotFound) {
 		return fmt.Errorf("delete keyspace %s: %w", name, err)
 	}
 	return nil
 }
 
 // callKeyspaces calls the members' Keyspaces service.
-func (e *Etcd) manage(ctx context.Context, endpoints []string, call func(context.Context, metastorepb.KeyspacesClient) error) error {
-	err := e.administer(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
+func (e *EtcdClient) callKeyspaces(ctx context.Context, endpoints []string, call func(context.Context, metastorepb.KeyspacesClient) error) error {
+	err := e.callAsAdmin(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
 		return call(ctx, metastorepb.NewKeyspacesClient(c))
 	})
 	if grpcstatus.Code(err) == codes.NotFound {
-		return fmt.Errorf("%w: %w", ErrNoKeyspace, err)
+		return fmt.Errorf("%w: %w", ErrKeyspaceNotFound, err)
 	}
 	return err
 }
 
 // callAsAdmin calls MetaStore's own gRPC services. If authentication is enabled and there is no valid cached
 // token, it logs in and retries.
-func (e *Etcd) administer(ctx context.Context, endpoints []string, call func(context.Context, grpc.ClientConnInterface) error) error {
+func (e *EtcdClient) callAsAdmin(ctx context.Context, endpoints []string, call func(context.Context, grpc.ClientConnInterface) error) error {
 	ctx, cancel := context.WithTimeout(ctx, e.options.ChangeTimeout)
 	defer cancel()
 	c, err := e.dial(ctx, endpoints...)
@@ -229,17 +229,17 @@ func (e *Etcd) administer(ctx context.Context, endpoints []string, call func(con
 		return err
 	}
 	defer c.Close()
-	err = call(e.sessions.of(e.credentials).with(ctx), c.ActiveConnection())
-	if wantsLogin(err) && len(e.credentials.Root) > 0 {
+	err = call(e.sessions.get(e.credentials).attachToken(ctx), c.ActiveConnection())
+	if needsLogin(err) && len(e.credentials.RootPasswords) > 0 {
 		next := e.login(ctx, endpoints)
 		if next.token == "" {
 			return err
 		}
-		e.sessions.keep(e.credentials, next)
-		err = call(next.with(ctx), c.ActiveConnection())
+		e.sessions.put(e.credentials, next)
+		err = call(next.attachToken(ctx), c.ActiveConnection())
 	}
 	if grpcstatus.Code(err) == codes.Unimplemented {
-		return fmt.Errorf("%w: %w", ErrNoKeyspaces, err)
+		return fmt.Errorf("%w: %w", ErrKeyspacesUnsupported, err)
 	}
 	return err
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // keyspaceServer is a fake member that hosts keyspaces.
-type hosting struct {
+type keyspaceServer struct {
 	metastorepb.UnimplementedKeyspacesServer
 	mu sync.Mutex
 	// all holds the keyspaces by name, and changes the settings of every request, in order.
@@ -30,7 +30,7 @@ type hosting struct {
 	listErr error
 }
 
-func (h *hosting) Create(_ context.Context, r *metastorepb.KeyspaceCreateRequest) (*metastorepb.KeyspaceCreateResponse, error) {
+func (h *keyspaceServer) Create(_ context.Context, r *metastorepb.KeyspaceCreateRequest) (*metastorepb.KeyspaceCreateResponse, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.all[r.Name] != nil {
@@ -41,7 +41,7 @@ func (h *hosting) Create(_ context.Context, r *metastorepb.KeyspaceCreateRequest
 	return &metastorepb.KeyspaceCreateResponse{Keyspace: h.all[r.Name]}, nil
 }
 
-func (h *hosting) Get(_ context.Context, r *metastorepb.KeyspaceGetRequest) (*metastorepb.KeyspaceGetResponse, error) {
+func (h *keyspaceServer) Get(_ context.Context, r *metastorepb.KeyspaceGetRequest) (*metastorepb.KeyspaceGetResponse, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.all[r.Name] == nil {
@@ -50,21 +50,21 @@ func (h *hosting) Get(_ context.Context, r *metastorepb.KeyspaceGetRequest) (*me
 	return &metastorepb.KeyspaceGetResponse{Keyspace: h.all[r.Name]}, nil
 }
 
-func (h *hosting) Set(_ context.Context, r *metastorepb.KeyspaceSetRequest) (*metastorepb.KeyspaceSetResponse, error) {
+func (h *keyspaceServer) Set(_ context.Context, r *metastorepb.KeyspaceSetRequest) (*metastorepb.KeyspaceSetResponse, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.changes = append(h.changes, r.Settings)
 	return &metastorepb.KeyspaceSetResponse{}, nil
 }
 
-func (h *hosting) Disarm(_ context.Context, r *metastorepb.KeyspaceDisarmRequest) (*metastorepb.KeyspaceDisarmResponse, error) {
+func (h *keyspaceServer) Disarm(_ context.Context, r *metastorepb.KeyspaceDisarmRequest) (*metastorepb.KeyspaceDisarmResponse, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.all[r.Name].Alarms = nil
 	return &metastorepb.KeyspaceDisarmResponse{}, nil
 }
 
-func (h *hosting) Delete(_ context.Context, r *metastorepb.KeyspaceDeleteRequest) (*metastorepb.KeyspaceDeleteResponse, error) {
+func (h *keyspaceServer) Delete(_ context.Context, r *metastorepb.KeyspaceDeleteRequest) (*metastorepb.KeyspaceDeleteResponse, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.all[r.Name] == nil {
@@ -74,7 +74,7 @@ func (h *hosting) Delete(_ context.Context, r *metastorepb.KeyspaceDeleteRequest
 	return &metastorepb.KeyspaceDeleteResponse{}, nil
 }
 
-func (h *hosting) List(context.Context, *metastorepb.KeyspaceListRequest) (*metastorepb.KeyspaceListResponse, error) {
+func (h *keyspaceServer) List(context.Context, *metastorepb.KeyspaceListRequest) (*metastorepb.KeyspaceListResponse, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return &metastorepb.KeyspaceListResponse{Keyspaces: slices.Collect(maps.Values(h.all)), Deleted: h.deleted}, h.listErr
@@ -85,47 +85,47 @@ func (h *hosting) List(context.Context, *metastorepb.KeyspaceListRequest) (*meta
 func TestMissingKeyspaceMayBeRecoverable(t *testing.T) {
 	many := slices.Repeat([]*metastorepb.DeletedKeyspace{{Name: strings.Repeat("b", 63)}}, 70_000) // above gRPC's default limit
 	for name, c := range map[string]struct {
-		member           *hosting
+		member           *keyspaceServer
 		missing, deleted bool
 	}{
-		"another keyspace is deleted": {&hosting{deleted: []*metastorepb.DeletedKeyspace{{Name: "b"}}}, true, false},
-		"this keyspace is deleted":    {&hosting{deleted: []*metastorepb.DeletedKeyspace{{Name: "a"}}}, true, true},
-		"many others are deleted too": {&hosting{deleted: append(many, &metastorepb.DeletedKeyspace{Name: "a"})}, true, true},
-		"the listing fails":           {&hosting{listErr: grpcstatus.Error(codes.Unavailable, "etcdserver: leader changed")}, false, false},
+		"another keyspace is deleted": {&keyspaceServer{deleted: []*metastorepb.DeletedKeyspace{{Name: "b"}}}, true, false},
+		"this keyspace is deleted":    {&keyspaceServer{deleted: []*metastorepb.DeletedKeyspace{{Name: "a"}}}, true, true},
+		"many others are deleted too": {&keyspaceServer{deleted: append(many, &metastorepb.DeletedKeyspace{Name: "a"})}, true, true},
+		"the listing fails":           {&keyspaceServer{listErr: grpcstatus.Error(codes.Unavailable, "etcdserver: leader changed")}, false, false},
 	} {
 		server := grpc.NewServer()
 		metastorepb.RegisterKeyspacesServer(server, c.member)
-		_, err := NewEtcd(Options{}).Keyspace(t.Context(), []string{serveWith(t, &guarded{}, server)}, "a")
-		if err == nil || errors.Is(err, ErrNoKeyspace) != c.missing || errors.Is(err, ErrKeyspaceDeleted) != c.deleted {
+		_, err := NewEtcdClient(Options{}).Keyspace(t.Context(), []string{serveWith(t, &authServer{}, server)}, "a")
+		if err == nil || errors.Is(err, ErrKeyspaceNotFound) != c.missing || errors.Is(err, ErrKeyspaceDeleted) != c.deleted {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
 }
 
 func TestHighestRevisionOfThousandsOfKeyspaces(t *testing.T) {
-	h := &hosting{all: map[string]*metastorepb.Keyspace{}}
+	h := &keyspaceServer{all: map[string]*metastorepb.Keyspace{}}
 	settings := &metastorepb.KeyspaceSettings{ClientCa: make([]byte, 1200)} // together above gRPC's default limit
 	for revision := range int64(5001) {
 		h.all[fmt.Sprint("k", revision)] = &metastorepb.Keyspace{Revision: revision, Settings: settings}
 	}
-	g := &guarded{enabled: true, password: "root"}
+	g := &authServer{enabled: true, password: "root"}
 	server := grpc.NewServer(grpc.UnaryInterceptor(g.intercept))
 	metastorepb.RegisterKeyspacesServer(server, h)
-	e := NewEtcd(Options{}).With(Credentials{Cluster: "c", Root: []string{"root"}})
+	e := NewEtcdClient(Options{}).WithCredentials(Credentials{Cluster: "c", RootPasswords: []string{"root"}})
 	if got, err := e.HighestKeyspaceRevision(t.Context(), []string{serveWith(t, g, server)}); got != 5000 || err != nil {
 		t.Errorf("got %d, %v", got, err)
 	}
 }
 
 func TestKeyspaces(t *testing.T) {
-	g := &guarded{enabled: true, password: "old"}
-	h := &hosting{all: map[string]*metastorepb.Keyspace{}}
+	g := &authServer{enabled: true, password: "old"}
+	h := &keyspaceServer{all: map[string]*metastorepb.Keyspace{}}
 	server := grpc.NewServer(grpc.UnaryInterceptor(g.intercept))
 	metastorepb.RegisterKeyspacesServer(server, h)
 	endpoint := []string{serveWith(t, g, server)}
-	e := NewEtcd(Options{}).With(Credentials{Cluster: "c", Root: []string{"new", "old"}})
+	e := NewEtcdClient(Options{}).WithCredentials(Credentials{Cluster: "c", RootPasswords: []string{"new", "old"}})
 
-	if _, err := e.Keyspace(t.Context(), endpoint, "a"); !errors.Is(err, ErrNoKeyspace) {
+	if _, err := e.Keyspace(t.Context(), endpoint, "a"); !errors.Is(err, ErrKeyspaceNotFound) {
 		t.Errorf("before it is there: %v", err)
 	}
 	settings := KeyspaceSettings{QuotaBytes: 100, ClientCA: []byte("authority")}
@@ -168,10 +168,10 @@ func TestKeyspaces(t *testing.T) {
 
 func TestMembersWithoutKeyspaces(t *testing.T) {
 	endpoint := serve(t, &server{})
-	if _, err := NewEtcd(Options{}).Keyspace(t.Context(), []string{endpoint}, "a"); !errors.Is(err, ErrNoKeyspaces) {
+	if _, err := NewEtcdClient(Options{}).Keyspace(t.Context(), []string{endpoint}, "a"); !errors.Is(err, ErrKeyspacesUnsupported) {
 		t.Errorf("got %v", err)
 	}
-	if got, err := NewEtcd(Options{}).HighestKeyspaceRevision(t.Context(), []string{endpoint}); got != 0 || err != nil {
+	if got, err := NewEtcdClient(Options{}).HighestKeyspaceRevision(t.Context(), []string{endpoint}); got != 0 || err != nil {
 		t.Errorf("the highest revision is %d, %v", got, err)
 	}
 }

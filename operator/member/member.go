@@ -27,7 +27,7 @@ var ErrNotFound = errors.New("member not found")
 var ErrNotReady = errors.New("not ready")
 
 // ErrVolumeFull is returned by Defragment if the member's volume has too little free space.
-var ErrNoRoom = errors.New("the volume is too full")
+var ErrVolumeFull = errors.New("the volume is too full")
 
 // ID identifies a member. The cluster assigns it in AddLearner, and it is never 0.
 type ID uint64
@@ -61,7 +61,7 @@ type Status struct {
 	LogTerm, LogIndex uint64
 	// GroupLogs holds the last log entry of each additional Raft group, by group ID. It is nil if the server
 	// does not report them.
-	OtherLogs map[int]LogEnd
+	GroupLogs map[int]LogEnd
 	// Settings is the member's effective configuration as JSON: goMemLimitBytes and rocksdb, with the field
 	// names of EffectiveTuning. It is empty if the server does not report it.
 	Settings    string
@@ -74,7 +74,7 @@ type Status struct {
 	Revision int64
 	// WriteFingerprint is an opaque value that changes with every write that Revision does not cover: writes
 	// to other keyspaces, and to users and roles. It is empty if the server does not report it.
-	Written string
+	WriteFingerprint string
 	// Alarms are the whole cluster's alarms, as this member knows them.
 	Alarms []Alarm
 	// Compacted is true if all history before the current revision has been compacted. It is checked only
@@ -123,7 +123,7 @@ type Credentials struct {
 	// Cluster is the key for cached tokens. It must be unique to the cluster.
 	Cluster string
 	// RootPasswords lists the candidate passwords of the root user. They are tried in order.
-	Root []string
+	RootPasswords []string
 }
 
 // Alarms returns the sorted union of the alarms that the responding members report.
@@ -151,10 +151,10 @@ func (v View) Revision() int64 {
 
 // WriteFingerprint combines the fingerprints of the responding members. It changes with every write that
 // Revision does not cover, and also if a member is lagging.
-func (v View) Written() string {
+func (v View) WriteFingerprint() string {
 	var all []string
 	for _, s := range v.Status {
-		all = append(all, s.Written)
+		all = append(all, s.WriteFingerprint)
 	}
 	slices.Sort(all)
 	return strings.Join(slices.Compact(all), ".")
@@ -162,12 +162,12 @@ func (v View) Written() string {
 
 // Client is the operator's interface to the members of a cluster. All methods are safe for concurrent use.
 // Endpoints are client URLs. A call that changes the cluster tries them in turn until a member accepts it.
-type Access interface {
-	Users
+type Client interface {
+	AuthAdmin
 	Groups
 	Upgrades
 	// Observe queries all endpoints concurrently.
-	Look(ctx context.Context, endpoints []string) View
+	Observe(ctx context.Context, endpoints []string) View
 	// AddLearner returns when the change is committed.
 	AddLearner(ctx context.Context, endpoints []string, peerURL string) (ID, error)
 	// UpdatePeerURL changes the peer URL of a member.

@@ -33,11 +33,11 @@ const (
 	maxRestoreRecords = 100
 )
 
-var _ RestoreRecords = (*Etcd)(nil)
+var _ RestoreRecords = (*EtcdClient)(nil)
 
 // HasRestore implements RestoreRecords.
-func (e *Etcd) HasRestore(ctx context.Context, endpoints []string, keyspace, request string) (found bool, err error) {
-	err = e.administer(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
+func (e *EtcdClient) HasRestore(ctx context.Context, endpoints []string, keyspace, request string) (found bool, err error) {
+	err = e.callAsAdmin(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
 		requests, _, err := readRestores(ctx, pb.NewKVClient(c), []byte(restoreRecordPrefix+keyspace))
 		found = slices.Contains(requests, request)
 		return err
@@ -49,8 +49,8 @@ func (e *Etcd) HasRestore(ctx context.Context, endpoints []string, keyspace, req
 }
 
 // RecordRestore implements RestoreRecords.
-func (e *Etcd) RecordRestore(ctx context.Context, endpoints []string, keyspace, request string) error {
-	err := e.administer(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
+func (e *EtcdClient) RecordRestore(ctx context.Context, endpoints []string, keyspace, request string) error {
+	err := e.callAsAdmin(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
 		kv, key := pb.NewKVClient(c), []byte(restoreRecordPrefix+keyspace)
 		requests, revision, err := readRestores(ctx, kv, key)
 		if err != nil || slices.Contains(requests, request) {

@@ -40,7 +40,7 @@ func TestRestoreRecords(t *testing.T) {
 	const oldest, newest = "restore/from-etcd/9f2c41d7", "restore/back/03be77a0"
 	store, g := &recordStore{}, grpc.NewServer()
 	pb.RegisterKVServer(g, store)
-	e, endpoints := NewEtcd(Options{}), []string{serveWith(t, &server{}, g)}
+	e, endpoints := NewEtcdClient(Options{}), []string{serveWith(t, &server{}, g)}
 	record := func(request string) {
 		t.Helper()
 		if err := e.RecordRestore(t.Context(), endpoints, "blue", request); err != nil {

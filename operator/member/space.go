@@ -16,7 +16,7 @@ import (
 )
 
 // parseAlarms extracts the alarms from the errors in a member's status.
-func alarms(texts []string) []Alarm {
+func parseAlarms(texts []string) []Alarm {
 	var out []Alarm
 	for _, text := range texts {
 		var a pb.AlarmMember
@@ -29,7 +29,7 @@ func alarms(texts []string) []Alarm {
 
 // isFullyCompacted reports whether the revision before the current one is compacted. It checks only during a
 // NOSPACE alarm. An inconclusive response counts as false, because another compaction is harmless.
-func compacted(ctx context.Context, c *clientv3.Client, s Status) bool {
+func isFullyCompacted(ctx context.Context, c *clientv3.Client, s Status) bool {
 	if !slices.ContainsFunc(s.Alarms, func(a Alarm) bool { return a.Type == NoSpace }) || s.Revision < 2 {
 		return false
 	}
@@ -39,19 +39,19 @@ func compacted(ctx context.Context, c *clientv3.Client, s Status) bool {
 
 // continuesInBackground reports whether a request merely timed out after it reached the member, which then
 // continues the operation.
-func goesOn(ctx context.Context, c *clientv3.Client, err error) bool {
-	ranOut := errors.Is(err, context.DeadlineExceeded) || grpcstatus.Code(err) == codes.DeadlineExceeded
+func continuesInBackground(ctx context.Context, c *clientv3.Client, err error) bool {
+	timedOut := errors.Is(err, context.DeadlineExceeded) || grpcstatus.Code(err) == codes.DeadlineExceeded
 	// The member may notice the deadline first and fail the RPC. That response can arrive before gRPC reports
 	// the connection as ready.
-	answered := ctx.Err() == nil
-	return ranOut && (answered || c.ActiveConnection().GetState() == connectivity.Ready)
+	responded := ctx.Err() == nil
+	return timedOut && (responded || c.ActiveConnection().GetState() == connectivity.Ready)
 }
 
 // Compact implements Client. It waits for the physical compaction, for at most ChangeTimeout.
-func (e *Etcd) Compact(ctx context.Context, endpoints []string, revision int64) error {
-	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
+func (e *EtcdClient) Compact(ctx context.Context, endpoints []string, revision int64) error {
+	err := e.mutate(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.Compact(ctx, revision, clientv3.WithCompactPhysical())
-		if goesOn(ctx, c, err) || errors.Is(err, rpctypes.ErrCompacted) {
+		if continuesInBackground(ctx, c, err) || errors.Is(err, rpctypes.ErrCompacted) {
 			return nil
 		}
 		return err
@@ -64,15 +64,15 @@ func (e *Etcd) Compact(ctx context.Context, endpoints []string, revision int64) 
 
 // Defragment implements Client. It calls the RPC on the existing connection, because clientv3's own method
 // would dial another one.
-func (e *Etcd) Defragment(ctx context.Context, endpoint string) error {
-	err := e.change(ctx, []string{endpoint}, func(ctx context.Context, c *clientv3.Client) error {
+func (e *EtcdClient) Defragment(ctx context.Context, endpoint string) error {
+	err := e.mutate(ctx, []string{endpoint}, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := pb.NewMaintenanceClient(c.ActiveConnection()).Defragment(ctx, &pb.DefragmentRequest{})
 		err = clientv3.ContextError(ctx, err)
 		switch {
-		case goesOn(ctx, c, err):
+		case continuesInBackground(ctx, c, err):
 			return nil
 		case grpcstatus.Code(err) == codes.ResourceExhausted: // etcd never returns this code for Defragment
-			return fmt.Errorf("%w: %s", ErrNoRoom, grpcstatus.Convert(err).Message())
+			return fmt.Errorf("%w: %s", ErrVolumeFull, grpcstatus.Convert(err).Message())
 		}
 		return err
 	})
@@ -83,8 +83,8 @@ func (e *Etcd) Defragment(ctx context.Context, endpoint string) error {
 }
 
 // Disarm implements Client.
-func (e *Etcd) Disarm(ctx context.Context, endpoints []string, a Alarm) error {
-	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
+func (e *EtcdClient) Disarm(ctx context.Context, endpoints []string, a Alarm) error {
+	err := e.mutate(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.AlarmDisarm(ctx, &clientv3.AlarmMember{MemberID: uint64(a.Member), Alarm: pb.AlarmType(pb.AlarmType_value[a.Type])})
 		return err
 	})

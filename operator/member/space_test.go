@@ -12,14 +12,14 @@ import (
 )
 
 // A member that was reached continues after the timeout. If it was not reached, the call has failed.
-func TestCallsThatRunOutOfTime(t *testing.T) {
+func TestMaintenanceTimeouts(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = l.Close() })
 	busy, silent := serve(t, &server{}), "http://"+l.Addr().String()
-	e := NewEtcd(Options{ChangeTimeout: 2 * time.Second})
+	e := NewEtcdClient(Options{ChangeTimeout: 2 * time.Second})
 	for name, c := range map[string]struct {
 		call func(context.Context) error
 		ok   bool
@@ -38,14 +38,14 @@ func TestCallsThatRunOutOfTime(t *testing.T) {
 }
 
 // The client and the member have the same deadline, so the member may fail the RPC first.
-func TestMemberEndsTheCall(t *testing.T) {
+func TestMemberNoticesTheDeadlineFirst(t *testing.T) {
 	ended := serve(t, &server{defragment: grpcstatus.Error(codes.DeadlineExceeded, "stream terminated by RST_STREAM")})
-	if err := NewEtcd(Options{}).Defragment(t.Context(), ended); err != nil {
+	if err := NewEtcdClient(Options{}).Defragment(t.Context(), ended); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestDefragmentTellsWhereThereIsNoRoom(t *testing.T) {
+func TestDefragmentReportsFullVolume(t *testing.T) {
 	for _, c := range []struct {
 		answer error
 		noRoom bool
@@ -53,8 +53,8 @@ func TestDefragmentTellsWhereThereIsNoRoom(t *testing.T) {
 		{grpcstatus.Error(codes.ResourceExhausted, "not enough free disk space to defragment: 5 MiB are missing"), true},
 		{grpcstatus.Error(codes.Unavailable, "the member stops"), false},
 	} {
-		err := NewEtcd(Options{}).Defragment(t.Context(), serve(t, &server{defragment: c.answer}))
-		if err == nil || errors.Is(err, ErrNoRoom) != c.noRoom {
+		err := NewEtcdClient(Options{}).Defragment(t.Context(), serve(t, &server{defragment: c.answer}))
+		if err == nil || errors.Is(err, ErrVolumeFull) != c.noRoom {
 			t.Errorf("%v became %v", c.answer, err)
 		}
 	}

@@ -30,13 +30,13 @@ type FeatureLevels struct {
 }
 
 // FeatureLevels implements Upgrades.
-func (e *Etcd) FeatureLevels(ctx context.Context, endpoints []string) (FeatureLevels, error) {
+func (e *EtcdClient) FeatureLevels(ctx context.Context, endpoints []string) (FeatureLevels, error) {
 	var r *metastorepb.UpgradeStatusResponse
-	err := e.administer(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) (err error) {
+	err := e.callAsAdmin(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) (err error) {
 		r, err = metastorepb.NewUpgradesClient(c).Status(ctx, &metastorepb.UpgradeStatusRequest{})
 		return err
 	})
-	if errors.Is(err, ErrNoKeyspaces) { // callAsAdmin returns this for any unimplemented service
+	if errors.Is(err, ErrKeyspacesUnsupported) { // callAsAdmin returns this for any unimplemented service
 		return FeatureLevels{Used: firstLevel, Supported: firstLevel}, nil
 	}
 	if err != nil {
@@ -51,9 +51,9 @@ func (e *Etcd) FeatureLevels(ctx context.Context, endpoints []string) (FeatureLe
 }
 
 // FinishUpgrade implements Upgrades.
-func (e *Etcd) FinishUpgrade(ctx context.Context, endpoints []string) (uint32, error) {
+func (e *EtcdClient) FinishUpgrade(ctx context.Context, endpoints []string) (uint32, error) {
 	var level uint32
-	err := e.administer(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
+	err := e.callAsAdmin(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
 		r, err := metastorepb.NewUpgradesClient(c).Finish(ctx, &metastorepb.UpgradeFinishRequest{})
 		level = r.GetLevel()
 		return err

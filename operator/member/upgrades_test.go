@@ -40,7 +40,7 @@ func TestFeatureLevels(t *testing.T) {
 			}
 			go func() { _ = server.Serve(l) }() // returns at Stop
 			defer server.Stop()
-			got, err := NewEtcd(Options{}).FeatureLevels(t.Context(), []string{"http://" + l.Addr().String()})
+			got, err := NewEtcdClient(Options{}).FeatureLevels(t.Context(), []string{"http://" + l.Addr().String()})
 			if got != c.want || (err != nil) != (c.want == FeatureLevels{}) {
 				t.Errorf("got %+v, %v; want %+v", got, err, c.want)
 			}

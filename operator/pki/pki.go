@@ -28,19 +28,19 @@ import (
 // Lifetimes holds the validity periods of the certificates that this package issues. Each is renewed when a
 // third of its lifetime remains.
 type Lifetimes struct {
-	Authority, Certificate time.Duration
+	CA, Certificate time.Duration
 	// PropagationDelay is the maximum time until every pod sees a change to a mounted Secret.
-	Spread time.Duration
+	PropagationDelay time.Duration
 }
 
 // DefaultLifetimes returns the lifetimes used in production. The kubelet refreshes mounted Secrets about once
 // a minute.
 func DefaultLifetimes() Lifetimes {
-	return Lifetimes{Authority: 10 * 365 * 24 * time.Hour, Certificate: 90 * 24 * time.Hour, Spread: 3 * time.Minute}
+	return Lifetimes{CA: 10 * 365 * 24 * time.Hour, Certificate: 90 * 24 * time.Hour, PropagationDelay: 3 * time.Minute}
 }
 
 // clockSkew is the tolerated difference between the clocks of two machines.
-const skew = 5 * time.Minute
+const clockSkew = 5 * time.Minute
 
 // Pair is a certificate with its private key and the CA bundle that verifies it.
 type Pair struct{ CA, Cert, Key []byte }
@@ -49,7 +49,7 @@ type Pair struct{ CA, Cert, Key []byte }
 func (p Pair) Empty() bool { return len(p.Cert) == 0 || len(p.Key) == 0 }
 
 // KeyMatches reports whether the private key belongs to the certificate.
-func (p Pair) Matches() bool {
+func (p Pair) KeyMatches() bool {
 	_, err := tls.X509KeyPair(p.Cert, p.Key)
 	return err == nil
 }
@@ -60,14 +60,14 @@ func (p Pair) Equal(o Pair) bool {
 }
 
 // NewCA creates a self-signed CA certificate and its key.
-func NewAuthority(name string, lifetime time.Duration, now time.Time) (Pair, error) {
+func NewCA(name string, lifetime time.Duration, now time.Time) (Pair, error) {
 	key, serial, err := newKey()
 	if err != nil {
 		return Pair{}, err
 	}
 	t := &x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{CommonName: name},
-		NotBefore: now.Add(-skew), NotAfter: now.Add(lifetime),
+		NotBefore: now.Add(-clockSkew), NotAfter: now.Add(lifetime),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature,
 	}
@@ -83,8 +83,8 @@ type Request struct {
 }
 
 // Issue creates a certificate signed by ca. The certificate expires no later than the CA.
-func Issue(authority Pair, r Request, lifetime time.Duration, now time.Time) (Pair, error) {
-	signer, err := tls.X509KeyPair(authority.Cert, authority.Key)
+func Issue(ca Pair, r Request, lifetime time.Duration, now time.Time) (Pair, error) {
+	signer, err := tls.X509KeyPair(ca.Cert, ca.Key)
 	if err != nil {
 		return Pair{}, fmt.Errorf("parse the CA: %w", err)
 	}
@@ -94,7 +94,7 @@ func Issue(authority Pair, r Request, lifetime time.Duration, now time.Time) (Pa
 	}
 	t := &x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{CommonName: r.CommonName},
-		NotBefore: now.Add(-skew), NotAfter: earlier(now.Add(lifetime), signer.Leaf.NotAfter),
+		NotBefore: now.Add(-clockSkew), NotAfter: earlier(now.Add(lifetime), signer.Leaf.NotAfter),
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: r.Usages,
 	}
 	for _, name := range r.Names {
@@ -105,7 +105,7 @@ func Issue(authority Pair, r Request, lifetime time.Duration, now time.Time) (Pa
 		}
 	}
 	p, err := encode(t, signer.Leaf, key, signer.PrivateKey.(crypto.Signer))
-	p.CA = authority.Cert
+	p.CA = ca.Cert
 	return p, err
 }
 
@@ -131,11 +131,11 @@ func encode(t, parent *x509.Certificate, key *ecdsa.PrivateKey, signer crypto.Si
 	if err != nil {
 		return Pair{}, err
 	}
-	made, err := x509.ParseCertificate(der)
+	parsed, err := x509.ParseCertificate(der)
 	if err != nil {
 		return Pair{}, err
 	}
-	text, err := cert.EncodeCertificates(made)
+	text, err := cert.EncodeCertificates(parsed)
 	if err != nil {
 		return Pair{}, err
 	}
@@ -145,8 +145,8 @@ func encode(t, parent *x509.Certificate, key *ecdsa.PrivateKey, signer crypto.Si
 
 // NeedsRenewal reports whether a certificate from this package has to be reissued: it is missing or
 // malformed, at most a third of its lifetime remains, or it lacks one of the names.
-func Due(certificate []byte, now time.Time, names ...string) bool {
-	leaf, err := first(certificate)
+func NeedsRenewal(certificate []byte, now time.Time, names ...string) bool {
+	leaf, err := parseFirstCert(certificate)
 	if err != nil {
 		return true
 	}
@@ -159,8 +159,8 @@ func Due(certificate []byte, now time.Time, names ...string) bool {
 }
 
 // HasUsages reports whether a certificate lists all of the extended key usages.
-func GoodFor(certificate []byte, usages []x509.ExtKeyUsage) bool {
-	leaf, err := first(certificate)
+func HasUsages(certificate []byte, usages []x509.ExtKeyUsage) bool {
+	leaf, err := parseFirstCert(certificate)
 	if err != nil {
 		return false
 	}
@@ -187,8 +187,8 @@ func hasName(leaf *x509.Certificate, name string) bool {
 }
 
 // MissingNames returns the names that a certificate does not cover. A name may start with a wildcard.
-func Lacks(certificate []byte, names ...string) []string {
-	leaf, err := first(certificate)
+func MissingNames(certificate []byte, names ...string) []string {
+	leaf, err := parseFirstCert(certificate)
 	if err != nil {
 		return names
 	}
@@ -197,7 +197,7 @@ func Lacks(certificate []byte, names ...string) []string {
 
 // NotAfter returns when a certificate expires, or the zero time if it cannot be parsed.
 func NotAfter(certificate []byte) time.Time {
-	leaf, err := first(certificate)
+	leaf, err := parseFirstCert(certificate)
 	if err != nil {
 		return time.Time{}
 	}
@@ -205,19 +205,19 @@ func NotAfter(certificate []byte) time.Time {
 }
 
 // maxExpiryWarning is the earliest time before its expiry at which a certificate is reported as expiring.
-const mostWarning = 14 * 24 * time.Hour
+const maxExpiryWarning = 14 * 24 * time.Hour
 
 // ExpiresSoon reports whether a certificate is about to expire and its renewal is overdue. Renewal normally
 // happens with a third of the lifetime remaining, so it is overdue with a quarter.
-func Ending(certificate []byte, now time.Time) bool {
-	leaf, err := first(certificate)
+func ExpiresSoon(certificate []byte, now time.Time) bool {
+	leaf, err := parseFirstCert(certificate)
 	if err != nil {
 		return false
 	}
-	return leaf.NotAfter.Sub(now) < min(mostWarning, leaf.NotAfter.Sub(leaf.NotBefore)/4)
+	return leaf.NotAfter.Sub(now) < min(maxExpiryWarning, leaf.NotAfter.Sub(leaf.NotBefore)/4)
 }
 
-func first(text []byte) (*x509.Certificate, error) {
+func parseFirstCert(text []byte) (*x509.Certificate, error) {
 	all, err := cert.ParseCertsPEM(text)
 	if err != nil {
 		return nil, err
@@ -227,7 +227,7 @@ func first(text []byte) (*x509.Certificate, error) {
 
 // Validate checks that a pair is valid for each of the usages and hosts. The error's text is worded to follow
 // "Secret NAME".
-func Judge(p Pair, hosts []string, usages []x509.ExtKeyUsage, now time.Time) error {
+func Validate(p Pair, hosts []string, usages []x509.ExtKeyUsage, now time.Time) error {
 	switch {
 	case len(p.CA) == 0:
 		return errors.New("has no ca.crt; add the certificate of the CA that signed tls.crt")
@@ -243,22 +243,22 @@ func Judge(p Pair, hosts []string, usages []x509.ExtKeyUsage, now time.Time) err
 	if err != nil {
 		return fmt.Errorf("has a tls.crt that is not a valid certificate; replace it: %w", err)
 	}
-	roots, between := x509.NewCertPool(), x509.NewCertPool()
+	roots, intermediates := x509.NewCertPool(), x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(p.CA) {
 		return errors.New("has a ca.crt that contains no PEM certificate; replace it")
 	}
 	for _, c := range chain[1:] {
-		between.AddCert(c)
+		intermediates.AddCert(c)
 	}
 	leaf := chain[0]
 	if now.After(leaf.NotAfter) {
 		return fmt.Errorf("has a tls.crt that expired at %s; renew it", leaf.NotAfter.UTC().Format(time.RFC3339))
 	}
-	if now.Before(leaf.NotBefore.Add(-skew)) {
+	if now.Before(leaf.NotBefore.Add(-clockSkew)) {
 		return fmt.Errorf("has a tls.crt that is not valid before %s; check the clocks", leaf.NotBefore.UTC().Format(time.RFC3339))
 	}
 	for _, usage := range usages {
-		o := x509.VerifyOptions{Roots: roots, Intermediates: between, CurrentTime: later(now, leaf.NotBefore), KeyUsages: []x509.ExtKeyUsage{usage}}
+		o := x509.VerifyOptions{Roots: roots, Intermediates: intermediates, CurrentTime: later(now, leaf.NotBefore), KeyUsages: []x509.ExtKeyUsage{usage}}
 		_, err := leaf.Verify(o)
 		if e := (x509.CertificateInvalidError{}); errors.As(err, &e) && e.Reason == x509.Expired { // x509's message contains the current time, so it would change on every reconcile
 			return fmt.Errorf("has a CA %q that is valid only from %s to %s; renew it, or check the clocks", e.Cert.Subject.CommonName,

@@ -13,13 +13,13 @@ import (
 
 var (
 	now       = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
-	lifetimes = Lifetimes{Authority: 1000 * time.Hour, Certificate: 90 * time.Hour, Spread: time.Minute}
+	lifetimes = Lifetimes{CA: 1000 * time.Hour, Certificate: 90 * time.Hour, PropagationDelay: time.Minute}
 	both      = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 )
 
-func authority(t *testing.T, name string) Pair {
+func newTestCA(t *testing.T, name string) Pair {
 	t.Helper()
-	p, err := NewAuthority(name, lifetimes.Authority, now)
+	p, err := NewCA(name, lifetimes.CA, now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,37 +35,37 @@ func issue(t *testing.T, ca Pair, usages []x509.ExtKeyUsage, names ...string) Pa
 	return p
 }
 
-func TestWhatIsMadeIsGood(t *testing.T) {
-	p := issue(t, authority(t, "a"), both, "*.x-peers.ns.svc", "localhost", "127.0.0.1")
-	if err := Judge(p, []string{"x-0.x-peers.ns.svc", "x-11.x-peers.ns.svc", "localhost", "127.0.0.1"}, both, now); err != nil {
+func TestIssuedCertificatesAreValid(t *testing.T) {
+	p := issue(t, newTestCA(t, "a"), both, "*.x-peers.ns.svc", "localhost", "127.0.0.1")
+	if err := Validate(p, []string{"x-0.x-peers.ns.svc", "x-11.x-peers.ns.svc", "localhost", "127.0.0.1"}, both, now); err != nil {
 		t.Error(err)
 	}
-	if Due(p.Cert, now, "localhost", "127.0.0.1") {
+	if NeedsRenewal(p.Cert, now, "localhost", "127.0.0.1") {
 		t.Error("a new certificate is due")
 	}
-	if !Due(p.Cert, now, "other") {
+	if !NeedsRenewal(p.Cert, now, "other") {
 		t.Error("a certificate without a wanted name is not due")
 	}
-	if at := now.Add(59 * time.Hour); Due(p.Cert, at) || !Due(p.Cert, at.Add(2*time.Hour)) {
+	if at := now.Add(59 * time.Hour); NeedsRenewal(p.Cert, at) || !NeedsRenewal(p.Cert, at.Add(2*time.Hour)) {
 		t.Error("it is not due when a third of its time is left")
 	}
-	if forServers := issue(t, authority(t, "a"), both[:1]).Cert; !GoodFor(p.Cert, both) || !GoodFor(forServers, both[:1]) || GoodFor(forServers, both) || GoodFor(nil, both) {
+	if forServers := issue(t, newTestCA(t, "a"), both[:1]).Cert; !HasUsages(p.Cert, both) || !HasUsages(forServers, both[:1]) || HasUsages(forServers, both) || HasUsages(nil, both) {
 		t.Error("GoodFor does not tell the usages")
 	}
-	if !Due(nil, now) || !Due([]byte("none"), now) {
+	if !NeedsRenewal(nil, now) || !NeedsRenewal([]byte("none"), now) {
 		t.Error("no certificate is not due")
 	}
-	ca := authority(t, "short")
-	long, err := Issue(ca, Request{}, 2*lifetimes.Authority, now)
+	ca := newTestCA(t, "short")
+	long, err := Issue(ca, Request{}, 2*lifetimes.CA, now)
 	if err != nil || NotAfter(long.Cert).After(NotAfter(ca.Cert)) {
 		t.Errorf("a certificate outlives its authority: %v", err)
 	}
 }
 
 func TestBadPairsAreExplained(t *testing.T) {
-	a, b := authority(t, "a"), authority(t, "b")
+	a, b := newTestCA(t, "a"), newTestCA(t, "b")
 	good, other := issue(t, a, both, "host"), issue(t, b, both, "host")
-	late, err := NewAuthority("late", time.Hour, now.Add(time.Hour))
+	late, err := NewCA("late", time.Hour, now.Add(time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func TestBadPairsAreExplained(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			p := good
 			c.change(&p)
-			err := Judge(p, []string{"host"}, both, now.Add(c.at))
+			err := Validate(p, []string{"host"}, both, now.Add(c.at))
 			if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 				t.Errorf("got %v, want %q", err, c.want)
 			}
@@ -105,7 +105,7 @@ func TestBadPairsAreExplained(t *testing.T) {
 
 // rotationSteps calls Publish until nothing changes, with slightly more than PropagationDelay between calls.
 // It returns a description of the members' certificates after each step.
-func story(t *testing.T, p Published, source Pair, at time.Time, names map[string]string) []string {
+func rotationSteps(t *testing.T, p Published, source Pair, at time.Time, names map[string]string) []string {
 	t.Helper()
 	var out []string
 	for range 10 {
@@ -113,12 +113,12 @@ func story(t *testing.T, p Published, source Pair, at time.Time, names map[strin
 		if !changed {
 			return out
 		}
-		if again, soon := Publish(next, source, lifetimes, at.Add(time.Second)); soon && !bytes.Equal(again.CA, next.CA) && len(without(next.CA, again.CA)) > 0 {
+		if again, soon := Publish(next, source, lifetimes, at.Add(time.Second)); soon && !bytes.Equal(again.CA, next.CA) && len(subtract(next.CA, again.CA)) > 0 {
 			t.Error("an authority is forgotten before all can know")
 		}
 		p = next
 		out = append(out, describe(p, names))
-		at = at.Add(lifetimes.Spread + time.Second)
+		at = at.Add(lifetimes.PropagationDelay + time.Second)
 	}
 	t.Fatal("it never ends")
 	return nil
@@ -134,8 +134,8 @@ func describe(p Published, names map[string]string) string {
 	return "trusts " + strings.Join(trusts, "+") + ", shows " + names[string(p.Cert)]
 }
 
-func TestAnotherAuthorityComesInThreeSteps(t *testing.T) {
-	a, b := authority(t, "a"), authority(t, "b")
+func TestCARotationTakesThreeSteps(t *testing.T) {
+	a, b := newTestCA(t, "a"), newTestCA(t, "b")
 	first, renewed, second := issue(t, a, both), issue(t, a, both), issue(t, b, both)
 	names := map[string]string{
 		string(a.Cert): "a", string(b.Cert): "b",
@@ -149,7 +149,7 @@ func TestAnotherAuthorityComesInThreeSteps(t *testing.T) {
 	}{
 		{"at first", Published{}, first, []string{"trusts a, shows a1"}},
 		{"no change", Published{Pair: first}, first, nil},
-		{"renewal", Published{Pair: first, Changed: now}, renewed, []string{"trusts a, shows a2"}},
+		{"renewal", Published{Pair: first, ChangedAt: now}, renewed, []string{"trusts a, shows a2"}},
 		{"another authority", Published{Pair: first}, second, []string{"trusts a+b, shows a1", "trusts a+b, shows b1", "trusts b, shows b1"}},
 		{
 			"and back in the midst of it", Published{Pair: Pair{CA: Bundle(a.Cert, b.Cert), Cert: first.Cert, Key: first.Key}}, first,
@@ -157,7 +157,7 @@ func TestAnotherAuthorityComesInThreeSteps(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got := story(t, c.from, c.source, now, names)
+			got := rotationSteps(t, c.from, c.source, now, names)
 			if strings.Join(got, "; ") != strings.Join(c.want, "; ") {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
@@ -175,10 +175,10 @@ func TestAnotherAuthorityComesInThreeSteps(t *testing.T) {
 
 // Certificates are renewed with a third of their lifetime remaining. One with a quarter remaining is
 // reported, but never earlier than two weeks before it expires.
-func TestEndingIsAShareOfTheLifetime(t *testing.T) {
-	ca := authority(t, "a")
+func TestExpiryWarningScalesWithLifetime(t *testing.T) {
+	ca := newTestCA(t, "a")
 	short := issue(t, ca, both)
-	year, err := NewAuthority("year", 365*24*time.Hour, now)
+	year, err := NewCA("year", 365*24*time.Hour, now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -196,15 +196,15 @@ func TestEndingIsAShareOfTheLifetime(t *testing.T) {
 		{year.Cert, 352 * 24 * time.Hour, true},
 		{nil, 0, false},
 	} {
-		if got := Ending(c.cert, now.Add(c.at)); got != c.want {
+		if got := ExpiresSoon(c.cert, now.Add(c.at)); got != c.want {
 			t.Errorf("after %s: %v", c.at, got)
 		}
 	}
 }
 
 // A handwritten bundle may lack the final newline, or contain no certificate at all.
-func TestBundlesAreJoinedWhateverTheirEnds(t *testing.T) {
-	a, b := authority(t, "a"), authority(t, "b")
+func TestBundleToleratesMissingNewlines(t *testing.T) {
+	a, b := newTestCA(t, "a"), newTestCA(t, "b")
 	cut := bytes.TrimSpace(a.Cert)
 	want := string(a.Cert) + string(b.Cert)
 	if got := string(Bundle(cut, b.Cert, cut)); got != want {
@@ -222,29 +222,29 @@ func TestBundlesAreJoinedWhateverTheirEnds(t *testing.T) {
 }
 
 // A CA may be signed by another CA. The intermediates are in tls.crt, as cert-manager writes them.
-func TestAChainIsFollowed(t *testing.T) {
-	root := certifier(t, nil)
-	between := certifier(t, &root)
+func TestValidateFollowsIntermediates(t *testing.T) {
+	root := newChainCA(t, nil)
+	between := newChainCA(t, &root)
 	leaf := issue(t, between, both, "host")
 	chain := Pair{CA: root.Cert, Cert: append(bytes.Clone(leaf.Cert), between.Cert...), Key: leaf.Key}
-	if err := Judge(chain, []string{"host"}, both, now); err != nil {
+	if err := Validate(chain, []string{"host"}, both, now); err != nil {
 		t.Error(err)
 	}
 	chain.Cert = leaf.Cert
-	if err := Judge(chain, []string{"host"}, both, now); err == nil {
+	if err := Validate(chain, []string{"host"}, both, now); err == nil {
 		t.Error("a link is missing, and nobody minds")
 	}
 }
 
 // newChainCA creates a CA that may sign other CAs. It is signed by the given CA, or self-signed.
-func certifier(t *testing.T, by *Pair) Pair {
+func newChainCA(t *testing.T, by *Pair) Pair {
 	t.Helper()
 	key, serial, err := newKey()
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := &x509.Certificate{
-		SerialNumber: serial, Subject: pkix.Name{CommonName: serial.String()}, NotBefore: now.Add(-skew), NotAfter: now.Add(lifetimes.Authority),
+		SerialNumber: serial, Subject: pkix.Name{CommonName: serial.String()}, NotBefore: now.Add(-clockSkew), NotAfter: now.Add(lifetimes.CA),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
 	parent, signer := c, crypto.Signer(key)

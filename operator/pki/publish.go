@@ -13,7 +13,7 @@ import (
 type Published struct {
 	Pair
 	// ChangedAt is when the Pair was last written.
-	Changed time.Time
+	ChangedAt time.Time
 }
 
 // Publish moves the members' certificate one step closer to source. Members see a Secret change at different
@@ -21,21 +21,21 @@ type Published struct {
 // present the new certificate, then all drop the old CA. A new certificate from a CA that is already trusted
 // is used immediately. changed is false if nothing has to be written now.
 func Publish(p Published, source Pair, l Lifetimes, now time.Time) (next Published, changed bool) {
-	next = Published{Pair: p.Pair, Changed: now}
-	missing, extra := without(source.CA, p.CA), without(p.CA, source.CA)
-	spread := !now.Before(p.Changed.Add(l.Spread))
+	next = Published{Pair: p.Pair, ChangedAt: now}
+	missing, extra := subtract(source.CA, p.CA), subtract(p.CA, source.CA)
+	propagated := !now.Before(p.ChangedAt.Add(l.PropagationDelay))
 	switch {
 	case p.Empty():
 		next.Pair = source
 	case len(missing) > 0:
 		next.CA = Bundle(p.CA, missing)
 	case !bytes.Equal(p.Cert, source.Cert) || !bytes.Equal(p.Key, source.Key):
-		if len(extra) > 0 && !spread {
+		if len(extra) > 0 && !propagated {
 			return p, false
 		}
 		next.Cert, next.Key = source.Cert, source.Key
 	case len(extra) > 0:
-		if !spread {
+		if !propagated {
 			return p, false
 		}
 		next.CA = source.CA
@@ -47,7 +47,7 @@ func Publish(p Published, source Pair, l Lifetimes, now time.Time) (next Publish
 
 // subtract returns the certificates of bundle that are not in other. Each is re-encoded, because a
 // handwritten bundle may lack the final newline.
-func without(bundle, other []byte) []byte {
+func subtract(bundle, other []byte) []byte {
 	have, err := cert.ParseCertsPEM(other)
 	if err != nil {
 		have = nil
@@ -74,14 +74,14 @@ func without(bundle, other []byte) []byte {
 func Bundle(bundles ...[]byte) []byte {
 	var out []byte
 	for _, b := range bundles {
-		out = append(out, without(b, out)...)
+		out = append(out, subtract(b, out)...)
 	}
 	return out
 }
 
 // FirstCert returns the first certificate of a bundle, or nil if there is none.
-func First(bundle []byte) []byte {
-	leaf, err := first(bundle)
+func FirstCert(bundle []byte) []byte {
+	leaf, err := parseFirstCert(bundle)
 	if err != nil {
 		return nil
 	}
@@ -107,7 +107,7 @@ func Unexpired(bundle []byte, now time.Time) []byte {
 
 // SignedBy reports whether a CA in the bundle has signed a certificate.
 func SignedBy(certificate, bundle []byte) bool {
-	leaf, err := first(certificate)
+	leaf, err := parseFirstCert(certificate)
 	if err != nil {
 		return false
 	}

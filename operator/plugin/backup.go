@@ -23,30 +23,30 @@ By default, the backup uses the destination and encryption settings of the clust
 of its latest backup. To use a new bucket, create a MetaStoreBackup or a schedule yourself.`
 
 type backupFlags struct {
-	waiting
-	keyspace, schedule, claim string
-	claimSize                 sizeFlag
+	waitFlags
+	keyspace, schedule, pvcName string
+	pvcSize                     sizeFlag
 }
 
 func (s *session) backupCommand() *cobra.Command {
 	var o backupFlags
 	cmd := s.command("backup", "Back up a cluster or a keyspace now", func(ctx context.Context, name string) error {
-		of, err := s.findSubject(ctx, name, o.keyspace)
+		target, err := s.findTarget(ctx, name, o.keyspace)
 		if err != nil {
 			return err
 		}
-		settings, err := s.backupSettings(ctx, of, &o)
+		settings, err := s.backupSettings(ctx, target, &o)
 		if err != nil {
 			return err
 		}
-		return s.backUp(ctx, o.waiting, of, settings)
+		return s.backUp(ctx, o.waitFlags, target, settings)
 	})
 	cmd.Long = backupLong
 	fs := cmd.Flags()
 	fs.StringVar(&o.keyspace, "keyspace", "", "Back up only this MetaStoreKeyspace.")
 	fs.StringVar(&o.schedule, "schedule", "", "Use the destination and encryption settings of this MetaStoreBackupSchedule.")
-	fs.StringVar(&o.claim, "claim", "", "Store the backup unencrypted in this PersistentVolumeClaim.")
-	fs.Var(&o.claimSize, "claim-size", "If the PVC does not exist, create it with this size, such as 20Gi.")
+	fs.StringVar(&o.pvcName, "claim", "", "Store the backup unencrypted in this PersistentVolumeClaim.")
+	fs.Var(&o.pvcSize, "claim-size", "If the PVC does not exist, create it with this size, such as 20Gi.")
 	o.register(fs)
 	cmd.MarkFlagsMutuallyExclusive("schedule", "claim")
 	return cmd
@@ -54,16 +54,16 @@ func (s *session) backupCommand() *cobra.Command {
 
 // findTarget returns the keyspace if one is named, and otherwise the cluster. It fails if the object does not
 // exist.
-func (s *session) findSubject(ctx context.Context, cluster, keyspace string) (subject, error) {
+func (s *session) findTarget(ctx context.Context, cluster, keyspace string) (backupTarget, error) {
 	if keyspace != "" {
 		_, err := s.findKeyspace(ctx, cluster, keyspace)
-		return subject{keyspace: keyspace}, err
+		return backupTarget{keyspace: keyspace}, err
 	}
 	c, err := s.findCluster(ctx, cluster)
 	if err != nil {
-		return subject{}, err
+		return backupTarget{}, err
 	}
-	return subject{cluster: c.Name}, nil
+	return backupTarget{cluster: c.Name}, nil
 }
 
 // findKeyspace returns the named MetaStoreKeyspace. It does not read the cluster, because a tenant may lack
@@ -79,15 +79,15 @@ func (s *session) findKeyspace(ctx context.Context, cluster, name string) (*v1al
 	return k, nil
 }
 
-func (s *session) backupSettings(ctx context.Context, of subject, o *backupFlags) (settings v1alpha1.BackupSettings, err error) {
+func (s *session) backupSettings(ctx context.Context, target backupTarget, o *backupFlags) (settings v1alpha1.BackupSettings, err error) {
 	switch {
-	case o.claim != "":
-		settings.Destination.PVC = &v1alpha1.PVCDestination{ClaimName: o.claim}
-		if o.claimSize.given != nil {
-			settings.Destination.PVC.Create = &v1alpha1.CreatedClaim{Size: *o.claimSize.given}
+	case o.pvcName != "":
+		settings.Destination.PVC = &v1alpha1.PVCDestination{ClaimName: o.pvcName}
+		if o.pvcSize.quantity != nil {
+			settings.Destination.PVC.Create = &v1alpha1.CreatedClaim{Size: *o.pvcSize.quantity}
 		}
 		return settings, nil
-	case o.claimSize.given != nil:
+	case o.pvcSize.quantity != nil:
 		return settings, errors.New("--claim-size requires --claim")
 	case o.schedule != "":
 		schedule, err := kubeapi.Schedules.Get(ctx, s.api, s.namespace, o.schedule)
@@ -96,7 +96,7 @@ func (s *session) backupSettings(ctx context.Context, of subject, o *backupFlags
 		}
 		return schedule.Spec.Template.Spec.BackupSettings, nil
 	}
-	backups, schedules, err := s.backupsOf(ctx, of)
+	backups, schedules, err := s.listBackups(ctx, target)
 	if err != nil {
 		return settings, err
 	}
@@ -107,41 +107,41 @@ func (s *session) backupSettings(ctx context.Context, of subject, o *backupFlags
 	}
 	switch {
 	case len(schedules) > 0:
-		s.say("Using the settings of schedule %s.", schedules[0].Name)
+		s.logf("Using the settings of schedule %s.", schedules[0].Name)
 		return schedules[0].Spec.Template.Spec.BackupSettings, nil
 	case len(complete) > 0:
-		s.say("Using the settings of backup %s.", complete[0].Name)
+		s.logf("Using the settings of backup %s.", complete[0].Name)
 		return complete[0].Spec.BackupSettings, nil
 	}
-	return settings, fmt.Errorf("%s has no schedule or backup to copy a destination from; specify a PVC, for example --claim=backups --claim-size=20Gi", of)
+	return settings, fmt.Errorf("%s has no schedule or backup to copy a destination from; specify a PVC, for example --claim=backups --claim-size=20Gi", target)
 }
 
 // newObjectMeta returns the metadata for a new object, whose generated name includes the current time.
-func (s *session) newObject(kind, prefix string) (metav1.TypeMeta, metav1.ObjectMeta) {
+func (s *session) newObjectMeta(kind, prefix string) (metav1.TypeMeta, metav1.ObjectMeta) {
 	const maxPrefix = 28 // MetaStoreRestore names are limited to 50 characters
 	prefix = strings.TrimRight(prefix[:min(len(prefix), maxPrefix)], "-.")
 	return metav1.TypeMeta{APIVersion: v1alpha1.GroupVersion.String(), Kind: kind},
 		metav1.ObjectMeta{Namespace: s.namespace, GenerateName: prefix + time.Now().UTC().Format("-20060102-1504-")}
 }
 
-func (s *session) backUp(ctx context.Context, w waiting, of subject, settings v1alpha1.BackupSettings) error {
-	b := &v1alpha1.MetaStoreBackup{Spec: v1alpha1.MetaStoreBackupSpec{ClusterRef: v1alpha1.ClusterRef{Name: of.cluster}, BackupSettings: settings}}
-	if of.keyspace != "" {
-		b.Spec.KeyspaceRef = &v1alpha1.KeyspaceRef{Name: of.keyspace}
+func (s *session) backUp(ctx context.Context, w waitFlags, target backupTarget, settings v1alpha1.BackupSettings) error {
+	b := &v1alpha1.MetaStoreBackup{Spec: v1alpha1.MetaStoreBackupSpec{ClusterRef: v1alpha1.ClusterRef{Name: target.cluster}, BackupSettings: settings}}
+	if target.keyspace != "" {
+		b.Spec.KeyspaceRef = &v1alpha1.KeyspaceRef{Name: target.keyspace}
 	}
-	b.TypeMeta, b.ObjectMeta = s.newObject(v1alpha1.KindMetaStoreBackup, of.name())
+	b.TypeMeta, b.ObjectMeta = s.newObjectMeta(v1alpha1.KindMetaStoreBackup, target.name())
 	b, err := kubeapi.Backups.Create(ctx, s.api, b)
 	if err != nil {
 		return err
 	}
 	name := b.Name
 	if !w.wait {
-		return write(s.Out, "Backup %s was requested.", name)
+		return printResult(s.Out, "Backup %s was requested.", name)
 	}
-	s.say("Creating backup %s of %s.", name, of)
-	err = s.await(ctx, w, awaited{
-		name: "backup " + name, look: s.commandLine(s.namespace, "describe", "metastorebackup", name), goal: v1alpha1.ConditionComplete,
-		read: func(ctx context.Context) (_ []metav1.Condition, err error) {
+	s.logf("Creating backup %s of %s.", name, target)
+	err = s.waitFor(ctx, w, waitTarget{
+		name: "backup " + name, inspectCommand: s.commandLine(s.namespace, "describe", "metastorebackup", name), conditionType: v1alpha1.ConditionComplete,
+		readConditions: func(ctx context.Context) (_ []metav1.Condition, err error) {
 			if b, err = kubeapi.Backups.Get(ctx, s.api, s.namespace, name); err != nil {
 				return nil, err
 			}
@@ -149,27 +149,27 @@ func (s *session) backUp(ctx context.Context, w waiting, of subject, settings v1
 		},
 	})
 	if err != nil {
-		return withEvents(err, s.commandLine(s.namespace, "describe", "metastorebackup", name))
+		return withDescribeHint(err, s.commandLine(s.namespace, "describe", "metastorebackup", name))
 	}
 	if m := b.Status.Manifest; m != nil {
-		return write(s.Out, "Backup %s is complete: revision %d, %s, in %s.", name, m.Revision, size(m.StoredBytes), b.Status.Location)
+		return printResult(s.Out, "Backup %s is complete: revision %d, %s, in %s.", name, m.Revision, formatSize(m.StoredBytes), b.Status.Location)
 	}
-	return write(s.Out, "Backup %s is complete.", name)
+	return printResult(s.Out, "Backup %s is complete.", name)
 }
 
 // sizeFlag is a pflag.Value that holds a size in bytes as a Kubernetes quantity.
 type sizeFlag struct {
 	// quantity is nil if the flag is not set.
-	given *resource.Quantity
+	quantity *resource.Quantity
 }
 
 func (f *sizeFlag) Type() string { return "size" }
 
 func (f *sizeFlag) String() string {
-	if f.given == nil {
+	if f.quantity == nil {
 		return ""
 	}
-	return f.given.String()
+	return f.quantity.String()
 }
 
 func (f *sizeFlag) Set(text string) error {
@@ -177,6 +177,6 @@ func (f *sizeFlag) Set(text string) error {
 	if err != nil || q.Value() < 1<<20 {
 		return errors.New("must be a size of at least 1Mi, such as 512Mi or 20Gi")
 	}
-	f.given = &q
+	f.quantity = &q
 	return nil
 }

@@ -13,10 +13,10 @@ import (
 )
 
 // gitOpsWarning is printed after every spec change, because Helm or a GitOps tool would revert the change.
-const putBack = "If Helm or GitOps manages this object, make the same change there."
+const gitOpsWarning = "If Helm or GitOps manages this object, make the same change there."
 
 type growFlags struct {
-	waiting
+	waitFlags
 	keyspace              string
 	quota, volume, memory sizeFlag
 }
@@ -42,9 +42,9 @@ func (s *session) growCommand() *cobra.Command {
 }
 
 // checkNotSmaller rejects a size below the current one, which is probably a typo.
-func (f *sizeFlag) checkGrows(flag string, presentBytes int64) error {
-	if f.given != nil && f.given.Value() < presentBytes {
-		return fmt.Errorf("--%s is %s; it must be at least the current size, %s", flag, f.given, size(presentBytes))
+func (f *sizeFlag) checkNotSmaller(flag string, currentBytes int64) error {
+	if f.quantity != nil && f.quantity.Value() < currentBytes {
+		return fmt.Errorf("--%s is %s; it must be at least the current size, %s", flag, f.quantity, formatSize(currentBytes))
 	}
 	return nil
 }
@@ -61,38 +61,38 @@ func (s *session) growCluster(ctx context.Context, name string, o *growFlags) er
 	if r := c.Spec.Resources; r != nil {
 		memory = r.Limits.Memory().Value()
 	}
-	if err := errors.Join(o.quota.checkGrows("quota", quota), o.volume.checkGrows("size", c.Spec.Storage.Size.Value()), o.memory.checkGrows("memory", memory)); err != nil {
+	if err := errors.Join(o.quota.checkNotSmaller("quota", quota), o.volume.checkNotSmaller("size", c.Spec.Storage.Size.Value()), o.memory.checkNotSmaller("memory", memory)); err != nil {
 		return err
 	}
 	fields := map[string]any{}
-	if o.quota.given != nil {
-		fields["server"] = map[string]any{"quotaBackendBytes": o.quota.given}
+	if o.quota.quantity != nil {
+		fields["server"] = map[string]any{"quotaBackendBytes": o.quota.quantity}
 	}
-	if o.volume.given != nil {
-		fields["storage"] = map[string]any{"size": o.volume.given}
+	if o.volume.quantity != nil {
+		fields["storage"] = map[string]any{"size": o.volume.quantity}
 	}
-	if o.memory.given != nil {
-		fields["resources"] = map[string]any{"limits": map[string]any{"memory": o.memory.given}}
+	if o.memory.quantity != nil {
+		fields["resources"] = map[string]any{"limits": map[string]any{"memory": o.memory.quantity}}
 	}
-	return s.changeCluster(ctx, o.waiting, c.Name, fields)
+	return s.patchCluster(ctx, o.waitFlags, c.Name, fields)
 }
 
-func (s *session) changeCluster(ctx context.Context, w waiting, name string, fields map[string]any) error {
-	c, err := kubeapi.Clusters.ChangeSpec(ctx, s.api, s.namespace, name, fields)
+func (s *session) patchCluster(ctx context.Context, w waitFlags, name string, fields map[string]any) error {
+	c, err := kubeapi.Clusters.PatchSpec(ctx, s.api, s.namespace, name, fields)
 	if err != nil {
 		return err
 	}
-	s.say("Updated the spec of %s. %s", name, putBack)
+	s.logf("Updated the spec of %s. %s", name, gitOpsWarning)
 	if c.Spec.Paused || c.Spec.Hibernated {
-		return write(s.Out, "The change takes effect when the cluster is resumed: %s", s.commandLine(s.namespace, "metastore", "resume", name))
+		return printResult(s.Out, "The change takes effect when the cluster is resumed: %s", s.commandLine(s.namespace, "metastore", "resume", name))
 	}
 	if u := c.Spec.Update; u != nil && u.Strategy == v1alpha1.UpdateOnDelete {
-		return write(s.Out, "The update strategy is OnDelete, so you may have to delete the pods yourself. Check with: %s", s.commandLine(s.namespace, "metastore", "status", name))
+		return printResult(s.Out, "The update strategy is OnDelete, so you may have to delete the pods yourself. Check with: %s", s.commandLine(s.namespace, "metastore", "status", name))
 	}
 	if !w.wait {
 		return nil
 	}
-	return s.awaitCluster(ctx, w, name)
+	return s.waitForCluster(ctx, w, name)
 }
 
 func (s *session) growKeyspace(ctx context.Context, cluster string, o *growFlags) error {
@@ -100,41 +100,41 @@ func (s *session) growKeyspace(ctx context.Context, cluster string, o *growFlags
 	if err != nil {
 		return err
 	}
-	if err := o.quota.checkGrows("quota", k.Status.QuotaBytes); err != nil {
+	if err := o.quota.checkNotSmaller("quota", k.Status.QuotaBytes); err != nil {
 		return err
 	}
-	if _, err := kubeapi.Keyspaces.ChangeSpec(ctx, s.api, s.namespace, o.keyspace, map[string]any{"quota": o.quota.given}); err != nil {
+	if _, err := kubeapi.Keyspaces.PatchSpec(ctx, s.api, s.namespace, o.keyspace, map[string]any{"quota": o.quota.quantity}); err != nil {
 		return err
 	}
-	if s.say("Updated the spec of %s. %s", o.keyspace, putBack); !o.wait {
+	if s.logf("Updated the spec of %s. %s", o.keyspace, gitOpsWarning); !o.wait {
 		return nil
 	}
-	err = s.await(ctx, o.waiting, awaited{
-		name: "keyspace " + o.keyspace, look: s.commandLine(s.namespace, "describe", "metastorekeyspace", o.keyspace), goal: v1alpha1.ConditionReady,
-		read: func(ctx context.Context) (_ []metav1.Condition, err error) {
+	err = s.waitFor(ctx, o.waitFlags, waitTarget{
+		name: "keyspace " + o.keyspace, inspectCommand: s.commandLine(s.namespace, "describe", "metastorekeyspace", o.keyspace), conditionType: v1alpha1.ConditionReady,
+		readConditions: func(ctx context.Context) (_ []metav1.Condition, err error) {
 			if k, err = kubeapi.Keyspaces.Get(ctx, s.api, s.namespace, o.keyspace); err != nil {
 				return nil, err
 			}
-			return current(k.Status.Conditions, k.Generation), nil
+			return currentConditions(k.Status.Conditions, k.Generation), nil
 		},
 	})
 	if err != nil {
 		return err
 	}
-	return write(s.Out, "Keyspace %s is Ready with a quota of %s.", o.keyspace, size(k.Status.QuotaBytes))
+	return printResult(s.Out, "Keyspace %s is Ready with a quota of %s.", o.keyspace, formatSize(k.Status.QuotaBytes))
 }
 
 func (s *session) resumeCommand() *cobra.Command {
-	var w waiting
+	var w waitFlags
 	cmd := s.command("resume", "Resume a paused or hibernated cluster", func(ctx context.Context, name string) error {
 		c, err := s.findCluster(ctx, name)
 		if err != nil {
 			return err
 		}
 		if !c.Spec.Paused && !c.Spec.Hibernated {
-			return write(s.Out, "Cluster %s is neither paused nor hibernated.", c.Name)
+			return printResult(s.Out, "Cluster %s is neither paused nor hibernated.", c.Name)
 		}
-		return s.changeCluster(ctx, w, c.Name, map[string]any{"paused": nil, "hibernated": nil})
+		return s.patchCluster(ctx, w, c.Name, map[string]any{"paused": nil, "hibernated": nil})
 	})
 	w.register(cmd.Flags())
 	return cmd

@@ -31,7 +31,7 @@ const ctlExample = `  kubectl metastore ctl -- member list --write-out=table
   kubectl metastore ctl store --stdin -- put settings < settings.json`
 
 // queryTimeout limits each command that the plugin runs in a member to collect information.
-const askTimeout = 45 * time.Second
+const queryTimeout = 45 * time.Second
 
 func (s *session) ctlCommand() *cobra.Command {
 	var member string
@@ -69,15 +69,15 @@ func (s *session) ctlCommand() *cobra.Command {
 
 // queryMember runs a metastore subcommand in a member's container and returns its stdout. If member is empty,
 // a healthy one is chosen.
-func (s *session) ask(ctx context.Context, f *advice.Facts, member, subcommand string, args ...string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+func (s *session) queryMember(ctx context.Context, f *advice.Facts, member, subcommand string, args ...string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	var out, complaint bytes.Buffer
-	if err := s.runAsRoot(ctx, f, member, kubeapi.Streams{Out: &out, Err: &complaint}, subcommand, args...); err != nil {
+	var out, stderr bytes.Buffer
+	if err := s.runAsRoot(ctx, f, member, kubeapi.Streams{Out: &out, Err: &stderr}, subcommand, args...); err != nil {
 		if ctx.Err() != nil { // Exec may still be writing to the buffers
 			return nil, fmt.Errorf("metastore %s: %s", subcommand, err)
 		}
-		return nil, fmt.Errorf("metastore %s: %s", subcommand, cmp.Or(strings.TrimSpace(complaint.String()), err.Error()))
+		return nil, fmt.Errorf("metastore %s: %s", subcommand, cmp.Or(strings.TrimSpace(stderr.String()), err.Error()))
 	}
 	return out.Bytes(), nil
 }
@@ -93,7 +93,7 @@ func (s *session) runAsRoot(ctx context.Context, f *advice.Facts, member string,
 	if subcommand == "ctl" { // authenticating with a busy member can exceed etcdctl's 2s default; the user's flags come later and override these
 		command = append(command, "--dial-timeout=20s", "--command-timeout=20s")
 	}
-	if auth := f.Cluster.Status.Auth; auth != nil && auth.Enabled && !slices.ContainsFunc(args, namesUser) {
+	if auth := f.Cluster.Status.Auth; auth != nil && auth.Enabled && !slices.ContainsFunc(args, isCredentialFlag) {
 		password, err := s.rootPassword(ctx, f.Cluster)
 		if err != nil {
 			return fmt.Errorf("authentication is enabled, but the root password cannot be read: %w; alternatively, pass --user=NAME:PASSWORD to the command", err)
@@ -107,7 +107,7 @@ func (s *session) runAsRoot(ctx context.Context, f *advice.Facts, member string,
 	return s.api.Exec(ctx, pod, resources.Container, append(command, args...), streams)
 }
 
-func namesUser(arg string) bool {
+func isCredentialFlag(arg string) bool {
 	name, _, _ := strings.Cut(arg, "=")
 	return name == "--user" || name == "--auth-jwt-token"
 }
@@ -124,8 +124,8 @@ func (s *session) rootPassword(ctx context.Context, c *v1alpha1.MetaStoreCluster
 		if secret, err = kubeapi.Secrets.Get(ctx, s.api, c.Namespace, name); err != nil {
 			continue
 		}
-		isUsers := i > 0
-		if password = string(secret.Data[corev1.BasicAuthPasswordKey]); password != "" && (isUsers || secret.Labels["app.kubernetes.io/instance"] == c.Name) {
+		isUserSecret := i > 0
+		if password = string(secret.Data[corev1.BasicAuthPasswordKey]); password != "" && (isUserSecret || secret.Labels["app.kubernetes.io/instance"] == c.Name) {
 			return password, nil
 		}
 		err = fmt.Errorf("no root password found in Secret %s", name)
@@ -141,22 +141,22 @@ func (s *session) choosePod(f *advice.Facts, name string) (*corev1.Pod, error) {
 		}
 		return nil, fmt.Errorf("--member is %s; it must be one of the cluster's pods: %s", name, podNames(f.Pods))
 	}
-	running := slices.DeleteFunc(slices.Clone(f.Pods), func(p corev1.Pod) bool { return advice.Server(&p).State.Running == nil })
+	running := slices.DeleteFunc(slices.Clone(f.Pods), func(p corev1.Pod) bool { return advice.ServerStatus(&p).State.Running == nil })
 	if len(running) == 0 {
 		return nil, fmt.Errorf("no member is running; to find out why, run: %s", s.commandLine(s.namespace, "metastore", "status", f.Cluster.Name))
 	}
-	pod := slices.MinFunc(running, func(a, b corev1.Pod) int { return cmp.Compare(flaws(f, &a), flaws(f, &b)) })
+	pod := slices.MinFunc(running, func(a, b corev1.Pod) int { return cmp.Compare(podPenalty(f, &a), podPenalty(f, &b)) })
 	return &pod, nil
 }
 
 // podPenalty counts the reasons to avoid running a command in a pod. Lower is better.
-func flaws(f *advice.Facts, pod *corev1.Pod) (n int) {
+func podPenalty(f *advice.Facts, pod *corev1.Pod) (n int) {
 	status := &f.Cluster.Status
-	votes := slices.ContainsFunc(status.Members, func(m v1alpha1.MemberStatus) bool {
+	isVoter := slices.ContainsFunc(status.Members, func(m v1alpha1.MemberStatus) bool {
 		return m.Name == pod.Name && (m.Role == v1alpha1.RoleLeader || m.Role == v1alpha1.RoleFollower)
 	})
-	for _, flaw := range []bool{!votes, !isReady(pod), pod.DeletionTimestamp != nil, status.Operation != nil && status.Operation.Member == pod.Name} {
-		if flaw {
+	for _, problem := range []bool{!isVoter, !isReady(pod), pod.DeletionTimestamp != nil, status.Operation != nil && status.Operation.Member == pod.Name} {
+		if problem {
 			n++
 		}
 	}

@@ -22,17 +22,17 @@ func (s *session) keyspacesCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		stored, err := s.storedKeyspaces(ctx, f)
+		live, err := s.liveKeyspaces(ctx, f)
 		if err != nil && len(f.Keyspaces) == 0 {
 			return err
 		}
 		if err != nil {
-			s.say("Warning: cannot query any member, so this is the last status that the operator reported: %v", err)
+			s.logf("Warning: cannot query any member, so this is the last status that the operator reported: %v", err)
 		}
-		if len(stored)+len(f.Keyspaces) == 0 {
-			return write(s.Out, "The cluster has only the default keyspace.")
+		if len(live)+len(f.Keyspaces) == 0 {
+			return printResult(s.Out, "The cluster has only the default keyspace.")
 		}
-		return keyspaceTable(f.Keyspaces, stored).print(s.Out)
+		return keyspaceTable(f.Keyspaces, live).print(s.Out)
 	})
 }
 
@@ -43,18 +43,18 @@ func (s *session) observeAlarms(ctx context.Context, f *advice.Facts) {
 		return
 	}
 	var err error
-	if f.Stored, err = s.storedKeyspaces(ctx, f); err != nil {
-		s.say("Warning: cannot query any member, so the keyspace status may be up to five minutes old: %v", err)
+	if f.LiveKeyspaces, err = s.liveKeyspaces(ctx, f); err != nil {
+		s.logf("Warning: cannot query any member, so the keyspace status may be up to five minutes old: %v", err)
 	}
 }
 
-func (s *session) storedKeyspaces(ctx context.Context, f *advice.Facts) (all []advice.StoredKeyspace, err error) {
-	out, err := s.ask(ctx, f, "", "keyspace", "list", "--json")
+func (s *session) liveKeyspaces(ctx context.Context, f *advice.Facts) (all []advice.LiveKeyspace, err error) {
+	out, err := s.queryMember(ctx, f, "", "keyspace", "list", "--json")
 	if err != nil {
 		return nil, err
 	}
 	for line := range bytes.Lines(out) {
-		var k advice.StoredKeyspace
+		var k advice.LiveKeyspace
 		if err := json.Unmarshal(line, &k); err != nil {
 			return nil, fmt.Errorf("parse the keyspace list: %w", err)
 		}
@@ -65,10 +65,10 @@ func (s *session) storedKeyspaces(ctx context.Context, f *advice.Facts) (all []a
 
 // keyspaceTable returns a row for each MetaStoreKeyspace, and for each keyspace that no MetaStoreKeyspace
 // manages.
-func keyspaceTable(objects []v1alpha1.MetaStoreKeyspace, stored []advice.StoredKeyspace) table {
+func keyspaceTable(objects []v1alpha1.MetaStoreKeyspace, live []advice.LiveKeyspace) table {
 	t := table{{"OBJECT", "KEYSPACE", "GROUP", "KEYS", "REVISION", "SIZE", "STATE"}}
-	add := func(object string, k advice.StoredKeyspace, state string) {
-		t.add(object, k.Name, fmt.Sprint(k.Group), fmt.Sprint(k.Keys), fmt.Sprint(k.Revision), use(k.SizeBytes, k.QuotaBytes), cmp.Or(strings.Join(k.Alarms, " "), state))
+	add := func(object string, k advice.LiveKeyspace, state string) {
+		t.add(object, k.Name, fmt.Sprint(k.Group), fmt.Sprint(k.Keys), fmt.Sprint(k.Revision), formatUsage(k.SizeBytes, k.QuotaBytes), cmp.Or(strings.Join(k.Alarms, " "), state))
 	}
 	for _, o := range objects {
 		ready := advice.Condition(o.Status.Conditions, v1alpha1.ConditionReady)
@@ -76,15 +76,15 @@ func keyspaceTable(objects []v1alpha1.MetaStoreKeyspace, stored []advice.StoredK
 		if ready.Status == metav1.ConditionTrue {
 			state = "Ready"
 		}
-		i := slices.IndexFunc(stored, func(k advice.StoredKeyspace) bool { return k.Name == o.Status.Keyspace })
+		i := slices.IndexFunc(live, func(k advice.LiveKeyspace) bool { return k.Name == o.Status.Keyspace })
 		if i < 0 {
-			t.add(object, orNone(o.Status.Keyspace), none, none, fmt.Sprint(o.Status.Revision), use(o.Status.SizeBytes, o.Status.QuotaBytes), state)
+			t.add(object, orNone(o.Status.Keyspace), none, none, fmt.Sprint(o.Status.Revision), formatUsage(o.Status.SizeBytes, o.Status.QuotaBytes), state)
 			continue
 		}
-		add(object, stored[i], state)
-		stored = slices.Delete(stored, i, i+1)
+		add(object, live[i], state)
+		live = slices.Delete(live, i, i+1)
 	}
-	for _, k := range stored {
+	for _, k := range live {
 		add(none, k, "no alarm")
 	}
 	return t

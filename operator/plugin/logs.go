@@ -22,7 +22,7 @@ import (
 )
 
 // followPollInterval is how often --follow checks for new pods and restarted containers.
-const followPause = 2 * time.Second
+const followPollInterval = 2 * time.Second
 
 type logFlags struct {
 	member                              string
@@ -44,7 +44,7 @@ func (s *session) logsCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		pods, err := s.loggedPods(ctx, c, &o)
+		pods, err := s.selectLogPods(ctx, c, &o)
 		if err != nil {
 			return err
 		}
@@ -77,11 +77,11 @@ func (s *session) logsCommand() *cobra.Command {
 	return cmd
 }
 
-func (s *session) loggedPods(ctx context.Context, c *v1alpha1.MetaStoreCluster, o *logFlags) ([]corev1.Pod, error) {
+func (s *session) selectLogPods(ctx context.Context, c *v1alpha1.MetaStoreCluster, o *logFlags) ([]corev1.Pod, error) {
 	if o.operator {
 		return s.operatorPods(ctx)
 	}
-	all, err := kubeapi.Pods.List(ctx, s.api, c.Namespace, labels.FormatLabels(resources.AllLabels(c.Name)))
+	all, err := kubeapi.Pods.List(ctx, s.api, c.Namespace, labels.FormatLabels(resources.InstanceLabels(c.Name)))
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +114,7 @@ func (s *session) operatorPods(ctx context.Context) (pods []corev1.Pod, err erro
 }
 
 // readLog calls handle for each log line of the pod's main container.
-func (s *session) readLog(ctx context.Context, pod *corev1.Pod, o kubeapi.LogOptions, take func(logLine)) error {
+func (s *session) readLog(ctx context.Context, pod *corev1.Pod, o kubeapi.LogOptions, handle func(logLine)) error {
 	o.Container = resources.MainContainer(&pod.Spec)
 	log, err := s.api.Log(ctx, pod, o)
 	if err != nil {
@@ -129,7 +129,7 @@ func (s *session) readLog(ctx context.Context, pod *corev1.Pod, o kubeapi.LogOpt
 			if at, err := time.Parse(time.RFC3339Nano, stamp); err == nil {
 				line.at, line.text = at, rest
 			}
-			take(line)
+			handle(line)
 		}
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -146,13 +146,13 @@ func (s *session) printLogs(ctx context.Context, pods []corev1.Pod, o kubeapi.Lo
 	var lines []logLine
 	newest, read := map[string]time.Time{}, 0
 	for _, pod := range pods {
-		began := time.Now()
+		start := time.Now()
 		if err := s.readLog(ctx, &pod, o, func(l logLine) { lines, newest[l.pod] = append(lines, l), l.at }); err != nil {
 			s.warn(err)
 			continue
 		}
 		if read++; newest[pod.Name].IsZero() { // --follow must not print the lines that --since or --tail excluded
-			newest[pod.Name] = began
+			newest[pod.Name] = start
 		}
 	}
 	slices.SortStableFunc(lines, func(a, b logLine) int { return a.at.Compare(b.at) })
@@ -168,7 +168,7 @@ func (s *session) printLogs(ctx context.Context, pods []corev1.Pod, o kubeapi.Lo
 }
 
 func (s *session) printLine(l logLine) error {
-	return write(s.Out, "%s %s", l.pod, strings.ReplaceAll(l.text, "\t", "    "))
+	return printResult(s.Out, "%s %s", l.pod, strings.ReplaceAll(l.text, "\t", "    "))
 }
 
 // followLogs prints new lines until ctx is canceled. It reopens a log after its container restarts.
@@ -178,8 +178,8 @@ func (s *session) followLogs(ctx context.Context, c *v1alpha1.MetaStoreCluster, 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	lines, ended, open := make(chan logLine), make(chan string), map[string]bool{}
-	look := time.NewTimer(0)
-	defer look.Stop()
+	pollTimer := time.NewTimer(0)
+	defer pollTimer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
@@ -194,15 +194,15 @@ func (s *session) followLogs(ctx context.Context, c *v1alpha1.MetaStoreCluster, 
 			if err := s.printLine(l); err != nil {
 				return err
 			}
-		case <-look.C:
-			pods, _ := s.loggedPods(ctx, c, o) // pods may be missing temporarily; the next poll retries
+		case <-pollTimer.C:
+			pods, _ := s.selectLogPods(ctx, c, o) // pods may be missing temporarily; the next poll retries
 			for _, pod := range pods {
 				if since := newest[pod.Name]; !open[pod.Name] {
 					open[pod.Name] = true
 					readers.Go(func() { s.followLog(ctx, &pod, since, lines, ended) })
 				}
 			}
-			look.Reset(followPause)
+			pollTimer.Reset(followPollInterval)
 		}
 	}
 }

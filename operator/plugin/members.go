@@ -20,7 +20,7 @@ func (s *session) membersCommand() *cobra.Command {
 		}
 		t := memberTable(f, true)
 		if len(t) == 0 {
-			return write(s.Out, "The cluster currently has no members. To find out why, run: %s", s.commandLine(s.namespace, "metastore", "status", f.Cluster.Name))
+			return printResult(s.Out, "The cluster currently has no members. To find out why, run: %s", s.commandLine(s.namespace, "metastore", "status", f.Cluster.Name))
 		}
 		return t.print(s.Out)
 	})
@@ -51,11 +51,11 @@ func memberTable(f *advice.Facts, wide bool) table {
 	for _, m := range members {
 		lag, used, restarts := none, none, none
 		if m.Version != "" { // the member has responded to the operator
-			lag, used = fmt.Sprint(m.Lag), size(m.DBSizeBytes)
+			lag, used = fmt.Sprint(m.Lag), formatSize(m.DBSizeBytes)
 		}
 		pod := podNamed(f.Pods, m.Name)
 		if pod != nil {
-			restarts = fmt.Sprint(advice.Server(pod).RestartCount)
+			restarts = fmt.Sprint(advice.ServerStatus(pod).RestartCount)
 		}
 		t.add(row([]string{orNone(m.Name), orNone(string(m.Role)), lag, used}, []string{orNone(m.ID), orNone(m.Version), orNone(m.Node), restarts}, memberState(&m, pod))...)
 	}
@@ -81,8 +81,8 @@ func memberState(m *v1alpha1.MemberStatus, pod *corev1.Pod) string {
 		return "has no pod"
 	case pod != nil && pod.DeletionTimestamp != nil:
 		return "is terminating"
-	case pod != nil && advice.Trouble(pod) != "":
-		return advice.Trouble(pod)
+	case pod != nil && advice.PodProblem(pod) != "":
+		return advice.PodProblem(pod)
 	case !ready:
 		return "not ready"
 	case m.Health == v1alpha1.HealthUnknown && m.Version == "":

@@ -37,9 +37,9 @@ func (s *session) observe(ctx context.Context, name string) (*advice.Facts, erro
 	f := &advice.Facts{Cluster: c}
 	f.Pods, err = s.memberPods(ctx, c)
 	s.warn(err)
-	f.Claims, err = kubeapi.Claims.List(ctx, s.api, c.Namespace, labels.FormatLabels(resources.SelectorLabels(c.Name)))
+	f.PVCs, err = kubeapi.PVCs.List(ctx, s.api, c.Namespace, labels.FormatLabels(resources.SelectorLabels(c.Name)))
 	s.warn(err)
-	f.Keyspaces, err = s.keyspacesOf(ctx, c)
+	f.Keyspaces, err = s.listKeyspaces(ctx, c)
 	s.warn(err)
 	s.warn(s.observeBackups(ctx, f))
 	f.Operators, f.OperatorsKnown = s.operators(ctx)
@@ -52,7 +52,7 @@ func (s *session) observe(ctx context.Context, name string) (*advice.Facts, erro
 
 func (s *session) warn(err error) {
 	if err != nil && !errors.Is(err, context.Canceled) {
-		s.say("Warning: %v", err)
+		s.logf("Warning: %v", err)
 	}
 }
 
@@ -62,14 +62,14 @@ func (s *session) memberPods(ctx context.Context, c *v1alpha1.MetaStoreCluster) 
 
 // listKeyspaces returns the cluster's MetaStoreKeyspaces from all namespaces, or only from the cluster's
 // namespace if the user lacks permission for the others.
-func (s *session) keyspacesOf(ctx context.Context, c *v1alpha1.MetaStoreCluster) ([]v1alpha1.MetaStoreKeyspace, error) {
+func (s *session) listKeyspaces(ctx context.Context, c *v1alpha1.MetaStoreCluster) ([]v1alpha1.MetaStoreKeyspace, error) {
 	if c.Spec.Keyspaces == nil {
 		return nil, nil
 	}
 	all, err := kubeapi.Keyspaces.List(ctx, s.api, "", "")
 	if apierrors.IsForbidden(err) {
 		if allowed := c.Spec.Keyspaces.AllowedNamespaces; allowed != nil && allowed.From != v1alpha1.NamespacesSame {
-			s.say("Warning: you are not permitted to list MetaStoreKeyspaces in other namespaces, so they are not shown")
+			s.logf("Warning: you are not permitted to list MetaStoreKeyspaces in other namespaces, so they are not shown")
 		}
 		all, err = kubeapi.Keyspaces.List(ctx, s.api, c.Namespace, "")
 	}
@@ -79,8 +79,8 @@ func (s *session) keyspacesOf(ctx context.Context, c *v1alpha1.MetaStoreCluster)
 }
 
 func (s *session) observeBackups(ctx context.Context, f *advice.Facts) (err error) {
-	whole := subject{cluster: f.Cluster.Name}
-	if f.Backups, f.Schedules, err = s.backupsOf(ctx, whole); err != nil {
+	whole := backupTarget{cluster: f.Cluster.Name}
+	if f.Backups, f.Schedules, err = s.listBackups(ctx, whole); err != nil {
 		return err
 	}
 	restores, err := kubeapi.Restores.List(ctx, s.api, s.namespace, "")
@@ -90,58 +90,58 @@ func (s *session) observeBackups(ctx context.Context, f *advice.Facts) (err erro
 
 // backupTarget identifies what a backup or restore applies to: a whole cluster or one MetaStoreKeyspace. Only
 // one of the names is set.
-type subject struct{ cluster, keyspace string }
+type backupTarget struct{ cluster, keyspace string }
 
-func subjectOf(spec *v1alpha1.MetaStoreBackupSpec) subject {
+func targetFromSpec(spec *v1alpha1.MetaStoreBackupSpec) backupTarget {
 	if spec.KeyspaceRef != nil {
-		return subject{keyspace: spec.KeyspaceRef.Name}
+		return backupTarget{keyspace: spec.KeyspaceRef.Name}
 	}
-	return subject{cluster: spec.ClusterRef.Name}
+	return backupTarget{cluster: spec.ClusterRef.Name}
 }
 
-func (s subject) name() string { return s.cluster + s.keyspace }
+func (s backupTarget) name() string { return s.cluster + s.keyspace }
 
-func (s subject) String() string {
+func (s backupTarget) String() string {
 	if s.keyspace != "" {
 		return "keyspace " + s.keyspace
 	}
 	return "cluster " + s.cluster
 }
 
-func (s *session) backupsOf(ctx context.Context, of ...subject) ([]v1alpha1.MetaStoreBackup, []v1alpha1.MetaStoreBackupSchedule, error) {
+func (s *session) listBackups(ctx context.Context, target ...backupTarget) ([]v1alpha1.MetaStoreBackup, []v1alpha1.MetaStoreBackupSchedule, error) {
 	backups, err := kubeapi.Backups.List(ctx, s.api, s.namespace, "")
 	if err != nil {
 		return nil, nil, err
 	}
 	schedules, err := kubeapi.Schedules.List(ctx, s.api, s.namespace, "")
-	return slices.DeleteFunc(backups, func(b v1alpha1.MetaStoreBackup) bool { return !slices.Contains(of, subjectOf(&b.Spec)) }),
+	return slices.DeleteFunc(backups, func(b v1alpha1.MetaStoreBackup) bool { return !slices.Contains(target, targetFromSpec(&b.Spec)) }),
 		slices.DeleteFunc(schedules, func(o v1alpha1.MetaStoreBackupSchedule) bool {
-			return !slices.Contains(of, subjectOf(&o.Spec.Template.Spec))
+			return !slices.Contains(target, targetFromSpec(&o.Spec.Template.Spec))
 		}), err
 }
 
 // operators returns the operator Deployments that watch the session's namespace. complete reports whether all
 // namespaces could be searched.
-func (s *session) operators(ctx context.Context) (found []appsv1.Deployment, all bool) {
-	found, err := kubeapi.Deployments.List(ctx, s.api, "", operatorSelector)
-	if all = err == nil; !all {
+func (s *session) operators(ctx context.Context) (deployments []appsv1.Deployment, complete bool) {
+	deployments, err := kubeapi.Deployments.List(ctx, s.api, "", operatorSelector)
+	if complete = err == nil; !complete {
 		for _, namespace := range slices.Compact([]string{s.namespace, operatorNamespace}) {
 			some, _ := kubeapi.Deployments.List(ctx, s.api, namespace, operatorSelector) // tenants usually lack this permission
-			found = append(found, some...)
+			deployments = append(deployments, some...)
 		}
 	}
-	return slices.DeleteFunc(found, func(d appsv1.Deployment) bool {
+	return slices.DeleteFunc(deployments, func(d appsv1.Deployment) bool {
 		return slices.ContainsFunc(d.Spec.Template.Spec.Containers[0].Args, func(arg string) bool {
 			only, ok := strings.CutPrefix(arg, "--namespace=")
 			return ok && only != "" && only != s.namespace && !strings.HasPrefix(only, "$")
 		})
-	}), all
+	}), complete
 }
 
 // foreignMembers returns the IDs of the members that have no pod and are therefore missing from the cluster's
 // status.
 func (s *session) foreignMembers(ctx context.Context, f *advice.Facts) (ids []string, err error) {
-	out, err := s.ask(ctx, f, "", "ctl", "member", "list", "--write-out=json")
+	out, err := s.queryMember(ctx, f, "", "ctl", "member", "list", "--write-out=json")
 	if err != nil {
 		return nil, err
 	}

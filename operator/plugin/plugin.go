@@ -26,7 +26,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-const long = `Operate MetaStore clusters. Start with "kubectl metastore status", which reports what is wrong
+const rootLong = `Operate MetaStore clusters. Start with "kubectl metastore status", which reports what is wrong
 and suggests a command to fix it.
 
 CLUSTER is the name of a MetaStoreCluster. You can omit it if the namespace has only one.`
@@ -39,11 +39,11 @@ type session struct {
 	kubeapi.Streams
 	kubeconfig clientcmd.ClientConfig
 	// connectionFlags holds the flags that select the Kubernetes cluster and the user.
-	connection *pflag.FlagSet
+	connectionFlags *pflag.FlagSet
 	// connect sets the following fields before a command runs. kubeContext describes the kubeconfig context
 	// and its API server, for messages.
-	api                   *kubeapi.Client
-	namespace, kubernetes string
+	api                    *kubeapi.Client
+	namespace, kubeContext string
 }
 
 // New returns the plugin's root command.
@@ -51,17 +51,17 @@ func New(streams kubeapi.Streams) *cobra.Command {
 	rules, overrides := clientcmd.NewDefaultClientConfigLoadingRules(), &clientcmd.ConfigOverrides{}
 	s := &session{
 		Streams: streams, kubeconfig: clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides),
-		connection: pflag.NewFlagSet("connection", pflag.ContinueOnError),
+		connectionFlags: pflag.NewFlagSet("connection", pflag.ContinueOnError),
 	}
-	s.connection.StringVar(&rules.ExplicitPath, "kubeconfig", "", "Path to the kubeconfig file.")
-	s.connection.StringVar(&overrides.CurrentContext, "context", "", "Name of the kubeconfig context to use.")
-	s.connection.StringVar(&overrides.AuthInfo.Impersonate, "as", "", "User to impersonate.")
-	s.connection.StringArrayVar(&overrides.AuthInfo.ImpersonateGroups, "as-group", nil, "Group to impersonate; can be repeated.")
+	s.connectionFlags.StringVar(&rules.ExplicitPath, "kubeconfig", "", "Path to the kubeconfig file.")
+	s.connectionFlags.StringVar(&overrides.CurrentContext, "context", "", "Name of the kubeconfig context to use.")
+	s.connectionFlags.StringVar(&overrides.AuthInfo.Impersonate, "as", "", "User to impersonate.")
+	s.connectionFlags.StringArrayVar(&overrides.AuthInfo.ImpersonateGroups, "as-group", nil, "Group to impersonate; can be repeated.")
 	root := &cobra.Command{
-		Use: "kubectl-metastore", Long: long, Version: version, SilenceUsage: true, SilenceErrors: true,
+		Use: "kubectl-metastore", Long: rootLong, Version: version, SilenceUsage: true, SilenceErrors: true,
 		Annotations: map[string]string{cobra.CommandDisplayNameAnnotation: "kubectl metastore"},
 	}
-	root.PersistentFlags().AddFlagSet(s.connection)
+	root.PersistentFlags().AddFlagSet(s.connectionFlags)
 	root.PersistentFlags().StringVarP(&overrides.Context.Namespace, "namespace", "n", "", "Namespace of the cluster.")
 	root.SetOut(streams.Out)
 	root.SetErr(streams.Err)
@@ -83,7 +83,7 @@ func (s *session) command(name, short string, run func(ctx context.Context, clus
 			if len(args) > 1 {
 				return fmt.Errorf("too many arguments (%d); usage: %s", len(args), cmd.UseLine())
 			}
-			if err := checkNamed(cmd.Flags(), args); err != nil {
+			if err := checkNonEmpty(cmd.Flags(), args); err != nil {
 				return err
 			}
 			if err := s.connect(); err != nil {
@@ -97,7 +97,7 @@ func (s *session) command(name, short string, run func(ctx context.Context, clus
 // checkNonEmpty rejects empty arguments and flag values. Otherwise an unset variable in a script could select
 // the whole cluster instead of a keyspace, the wrong context, or the latest recovery point instead of a
 // target time.
-func checkNamed(flags *pflag.FlagSet, args []string) (err error) {
+func checkNonEmpty(flags *pflag.FlagSet, args []string) (err error) {
 	if slices.Contains(args, "") {
 		return errors.New("the cluster name is empty; specify a name or omit the argument")
 	}
@@ -121,7 +121,7 @@ func (s *session) connect() error {
 		return fmt.Errorf("read the kubeconfig: %w; run kubectl config get-contexts to list the contexts", err)
 	}
 	raw, _ := s.kubeconfig.RawConfig() // ClientConfig has already loaded it successfully
-	s.kubernetes = fmt.Sprintf("context %s (%s)", cmp.Or(s.connection.Lookup("context").Value.String(), raw.CurrentContext), config.Host)
+	s.kubeContext = fmt.Sprintf("context %s (%s)", cmp.Or(s.connectionFlags.Lookup("context").Value.String(), raw.CurrentContext), config.Host)
 	config.UserAgent = "kubectl-metastore/" + version
 	s.api, err = kubeapi.New(config)
 	return err
@@ -134,18 +134,18 @@ func (s *session) findCluster(ctx context.Context, name string) (*v1alpha1.MetaS
 			return c, err
 		}
 	}
-	here, err := kubeapi.Clusters.List(ctx, s.api, s.namespace, "")
+	inNamespace, err := kubeapi.Clusters.List(ctx, s.api, s.namespace, "")
 	switch {
 	case err != nil:
 		return nil, err
-	case name == "" && len(here) == 1:
-		return &here[0], nil
-	case name == "" && len(here) > 1:
-		return nil, fmt.Errorf("namespace %s has several clusters; specify one of: %s", s.namespace, clusterNames(here, false))
+	case name == "" && len(inNamespace) == 1:
+		return &inNamespace[0], nil
+	case name == "" && len(inNamespace) > 1:
+		return nil, fmt.Errorf("namespace %s has several clusters; specify one of: %s", s.namespace, clusterNames(inNamespace, false))
 	}
 	missing := strings.TrimSpace(fmt.Sprintf("namespace %s has no MetaStoreCluster %s", s.namespace, name))
-	if len(here) > 0 {
-		return nil, fmt.Errorf("%s; available clusters: %s", missing, clusterNames(here, false))
+	if len(inNamespace) > 0 {
+		return nil, fmt.Errorf("%s; available clusters: %s", missing, clusterNames(inNamespace, false))
 	}
 	if all, err := kubeapi.Clusters.List(ctx, s.api, "", ""); err == nil && len(all) > 0 {
 		return nil, fmt.Errorf("%s; clusters in other namespaces: %s", missing, clusterNames(all, true))
@@ -154,30 +154,30 @@ func (s *session) findCluster(ctx context.Context, name string) (*v1alpha1.MetaS
 }
 
 // maxListedClusters limits the number of clusters that an error message suggests.
-const maxNamed = 20
+const maxListedClusters = 20
 
 func clusterNames(all []v1alpha1.MetaStoreCluster, withNamespace bool) string {
 	var names []string
-	for _, c := range all[:min(len(all), maxNamed)] {
+	for _, c := range all[:min(len(all), maxListedClusters)] {
 		if withNamespace {
 			c.Name += " -n " + c.Namespace
 		}
 		names = append(names, c.Name)
 	}
-	if len(all) > maxNamed {
-		names = append(names, fmt.Sprintf("and %d more", len(all)-maxNamed))
+	if len(all) > maxListedClusters {
+		names = append(names, fmt.Sprintf("and %d more", len(all)-maxListedClusters))
 	}
 	return strings.Join(names, ", ")
 }
 
 // logf prints progress or a warning to stderr.
-func (s *session) say(format string, args ...any) {
+func (s *session) logf(format string, args ...any) {
 	fmt.Fprintln(s.Err, printable(fmt.Sprintf(format, args...)))
 }
 
 // confirm asks the user to type name before a destructive operation, unless confirmed is set.
 func (s *session) confirm(ctx context.Context, confirmed bool, name string) error {
-	s.say("This affects namespace %s in %s.", s.namespace, s.kubernetes)
+	s.logf("This affects namespace %s in %s.", s.namespace, s.kubeContext)
 	if confirmed {
 		return nil
 	}
@@ -202,7 +202,7 @@ func (s *session) confirm(ctx context.Context, confirmed bool, name string) erro
 // can paste it.
 func (s *session) commandLine(namespace string, args ...string) string {
 	flags := []string{"-n", namespace}
-	s.connection.VisitAll(func(f *pflag.Flag) {
+	s.connectionFlags.VisitAll(func(f *pflag.Flag) {
 		values := []string{f.Value.String()}
 		if list, ok := f.Value.(pflag.SliceValue); ok {
 			values = list.GetSlice()
@@ -222,13 +222,13 @@ func (s *session) commandLine(namespace string, args ...string) string {
 	}
 	words = append(words, flags...)
 	for i, word := range words {
-		words[i] = quoted(word)
+		words[i] = shellQuote(word)
 	}
 	return strings.Join(words, " ")
 }
 
 // printResult prints one line of a command's result.
-func write(out io.Writer, format string, args ...any) error {
+func printResult(out io.Writer, format string, args ...any) error {
 	_, err := fmt.Fprintln(out, printable(fmt.Sprintf(format, args...)))
 	return err
 }

@@ -16,7 +16,7 @@ const recoverLong = `Force a new cluster from the most up-to-date surviving memb
 Writes that reached only the lost members are lost. All other members start with empty volumes.`
 
 func (s *session) recoverCommand() *cobra.Command {
-	var w waiting
+	var w waitFlags
 	var yes bool
 	cmd := s.command("recover", "Force a new cluster from a surviving member after a loss of quorum", func(ctx context.Context, name string) error {
 		f, err := s.observe(ctx, name)
@@ -25,7 +25,7 @@ func (s *session) recoverCommand() *cobra.Command {
 		}
 		name = f.Cluster.Name
 		available, status := f.Condition(v1alpha1.ConditionAvailable), s.commandLine(s.namespace, "metastore", "status", name)
-		if err := s.checkIdle(f); err != nil {
+		if err := s.checkCanRestore(f); err != nil {
 			return err
 		}
 		switch {
@@ -36,15 +36,15 @@ func (s *session) recoverCommand() *cobra.Command {
 		case f.Cluster.Status.LostQuorum != nil && f.Survivor() == "":
 			return fmt.Errorf("the operator has found no surviving member to recover from; see: %s", status)
 		}
-		s.say("The operator reports: %s.", f.Condition(v1alpha1.ConditionReady).Message)
-		if f.HasSilentMembers() {
-			s.say("Unreachable members may have newer data. Bringing them back first reduces or avoids data loss.")
+		s.logf("The operator reports: %s.", f.Condition(v1alpha1.ConditionReady).Message)
+		if f.HasUnreachableMembers() {
+			s.logf("Unreachable members may have newer data. Bringing them back first reduces or avoids data loss.")
 		}
-		s.say("Cluster %s will be recovered from %s. Writes that reached only the other members will be lost.", name, cmp.Or(f.Survivor(), "the most up-to-date reachable member"))
+		s.logf("Cluster %s will be recovered from %s. Writes that reached only the other members will be lost.", name, cmp.Or(f.Survivor(), "the most up-to-date reachable member"))
 		if err := s.confirm(ctx, yes, name); err != nil {
 			return err
 		}
-		return s.restore(ctx, w, subject{cluster: name}, v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreForceNewCluster, ClusterName: name, ConfirmClusterName: name})
+		return s.restore(ctx, w, backupTarget{cluster: name}, v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreForceNewCluster, ClusterName: name, ConfirmClusterName: name})
 	})
 	cmd.Long = recoverLong
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not ask for confirmation before discarding the other members' data.")

@@ -13,38 +13,38 @@ import (
 )
 
 // restoreSource is the backup or change archive that a restore reads from.
-type source struct {
+type restoreSource struct {
 	v1alpha1.RestoreSource
 	until *v1alpha1.RestoreUntil
 	// description names the source in the confirmation prompt.
-	text     string
-	subject  subject
-	settings v1alpha1.BackupSettings
+	description string
+	target      backupTarget
+	settings    v1alpha1.BackupSettings
 	// backup is nil if the source is a schedule's change archive.
 	backup *v1alpha1.MetaStoreBackup
 }
 
 // findSource returns the source that the flags select. If they select none, it lists the sources available
 // for target and others, and returns an error.
-func (s *session) findSource(ctx context.Context, o *restoreFlags, of subject, others ...subject) (*source, error) {
+func (s *session) findSource(ctx context.Context, o *restoreFlags, target backupTarget, others ...backupTarget) (*restoreSource, error) {
 	switch {
 	case o.backup != "":
-		return s.backupSource(ctx, of, o.backup)
+		return s.backupSource(ctx, target, o.backup)
 	case o.schedule != "":
-		return s.scheduleSource(ctx, of, o)
+		return s.scheduleSource(ctx, target, o)
 	}
-	return nil, s.listSources(ctx, of, others)
+	return nil, s.listSources(ctx, target, others)
 }
 
 // checkSourceScope refuses to restore a whole cluster from a backup of a single keyspace.
-func checkSubject(of subject, spec *v1alpha1.MetaStoreBackupSpec, source string) error {
-	if has := subjectOf(spec); of.cluster != "" && has.keyspace != "" {
-		return fmt.Errorf("%s contains only %s; add --keyspace=%s", source, has, has.keyspace)
+func checkSourceScope(target backupTarget, spec *v1alpha1.MetaStoreBackupSpec, source string) error {
+	if sourceTarget := targetFromSpec(spec); target.cluster != "" && sourceTarget.keyspace != "" {
+		return fmt.Errorf("%s contains only %s; add --keyspace=%s", source, sourceTarget, sourceTarget.keyspace)
 	}
 	return nil
 }
 
-func (s *session) backupSource(ctx context.Context, of subject, name string) (*source, error) {
+func (s *session) backupSource(ctx context.Context, target backupTarget, name string) (*restoreSource, error) {
 	b, err := kubeapi.Backups.Get(ctx, s.api, s.namespace, name)
 	if err != nil {
 		return nil, fmt.Errorf("%w; omit --backup to list the available sources", err)
@@ -52,14 +52,14 @@ func (s *session) backupSource(ctx context.Context, of subject, name string) (*s
 	if len((&advice.Facts{Backups: []v1alpha1.MetaStoreBackup{*b}}).CompleteBackups()) == 0 {
 		return nil, fmt.Errorf("backup %s is incomplete or being deleted; omit --backup to list the available sources", name)
 	}
-	made := b.Status.Manifest.CreatedAt.Time
-	return &source{
-		RestoreSource: v1alpha1.RestoreSource{BackupRef: &v1alpha1.BackupRef{Name: name}}, subject: subjectOf(&b.Spec), settings: b.Spec.BackupSettings, backup: b,
-		text: fmt.Sprintf("backup %s of %s, taken at %s (%s)", name, subjectOf(&b.Spec), made.UTC().Format(time.RFC3339), when(made)),
-	}, checkSubject(of, &b.Spec, "backup "+name)
+	createdAt := b.Status.Manifest.CreatedAt.Time
+	return &restoreSource{
+		RestoreSource: v1alpha1.RestoreSource{BackupRef: &v1alpha1.BackupRef{Name: name}}, target: targetFromSpec(&b.Spec), settings: b.Spec.BackupSettings, backup: b,
+		description: fmt.Sprintf("backup %s of %s, taken at %s (%s)", name, targetFromSpec(&b.Spec), createdAt.UTC().Format(time.RFC3339), relativeTime(createdAt)),
+	}, checkSourceScope(target, &b.Spec, "backup "+name)
 }
 
-func (s *session) scheduleSource(ctx context.Context, of subject, o *restoreFlags) (*source, error) {
+func (s *session) scheduleSource(ctx context.Context, target backupTarget, o *restoreFlags) (*restoreSource, error) {
 	schedule, err := kubeapi.Schedules.Get(ctx, s.api, s.namespace, o.schedule)
 	if err != nil {
 		return nil, fmt.Errorf("%w; omit --schedule to list the available sources", err)
@@ -68,24 +68,24 @@ func (s *session) scheduleSource(ctx context.Context, of subject, o *restoreFlag
 		return nil, fmt.Errorf("schedule %s has no change archive; select one of its backups with --backup", o.schedule)
 	}
 	template := &schedule.Spec.Template.Spec
-	from := &source{RestoreSource: v1alpha1.RestoreSource{ScheduleRef: &v1alpha1.ScheduleRef{Name: o.schedule}}, subject: subjectOf(template), settings: template.BackupSettings}
-	moment := cmp.Or(o.until, "the latest recovery point")
+	from := &restoreSource{RestoreSource: v1alpha1.RestoreSource{ScheduleRef: &v1alpha1.ScheduleRef{Name: o.schedule}}, target: targetFromSpec(template), settings: template.BackupSettings}
+	recoveryPoint := cmp.Or(o.until, "the latest recovery point")
 	switch {
 	case o.revision > 0:
-		from.until, moment = &v1alpha1.RestoreUntil{Time: o.until, Revision: &o.revision}, fmt.Sprint("revision ", o.revision)
+		from.until, recoveryPoint = &v1alpha1.RestoreUntil{Time: o.until, Revision: &o.revision}, fmt.Sprint("revision ", o.revision)
 		if o.until != "" {
-			moment += ", not later than " + o.until
+			recoveryPoint += ", not later than " + o.until
 		}
 	case o.until != "":
 		from.until = &v1alpha1.RestoreUntil{Time: o.until}
 	}
-	from.text = fmt.Sprintf("the change archive of %s at %s", subjectOf(template), moment)
-	return from, checkSubject(of, template, "schedule "+o.schedule)
+	from.description = fmt.Sprintf("the change archive of %s at %s", targetFromSpec(template), recoveryPoint)
+	return from, checkSourceScope(target, template, "schedule "+o.schedule)
 }
 
 // listSources prints the available restore sources, and returns an error that asks the user to select one.
-func (s *session) listSources(ctx context.Context, of subject, others []subject) error {
-	backups, schedules, err := s.backupsOf(ctx, append(others, of)...)
+func (s *session) listSources(ctx context.Context, target backupTarget, others []backupTarget) error {
+	backups, schedules, err := s.listBackups(ctx, append(others, target)...)
 	if err != nil {
 		return err
 	}
@@ -96,12 +96,12 @@ func (s *session) listSources(ctx context.Context, of subject, others []subject)
 		}
 	}
 	for _, b := range (&advice.Facts{Backups: backups}).CompleteBackups() {
-		made := b.Status.Manifest.CreatedAt.Time
-		t.add("--backup="+b.Name, fmt.Sprintf("%s (%s)", made.UTC().Format(time.RFC3339), when(made)), fmt.Sprint(b.Status.Manifest.Revision))
+		createdAt := b.Status.Manifest.CreatedAt.Time
+		t.add("--backup="+b.Name, fmt.Sprintf("%s (%s)", createdAt.UTC().Format(time.RFC3339), relativeTime(createdAt)), fmt.Sprint(b.Status.Manifest.Revision))
 	}
 	if len(t) == 1 {
 		return fmt.Errorf("%s has no complete backup in namespace %s; select another backup with --backup, or create a "+
-			"MetaStoreRestore that refers to a backup artifact", of, s.namespace)
+			"MetaStoreRestore that refers to a backup artifact", target, s.namespace)
 	}
 	return errors.Join(t.print(s.Out), errors.New("nothing was changed; run the command again with one of these sources"))
 }

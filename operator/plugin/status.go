@@ -30,7 +30,7 @@ func (s *session) statusCommand() *cobra.Command {
 }
 
 func (s *session) printStatus(out io.Writer, f *advice.Facts) error {
-	for i, t := range []table{summary(f), memberTable(f, false), s.findingTable(advice.For(f))} {
+	for i, t := range []table{summaryTable(f), memberTable(f, false), s.findingTable(advice.Diagnose(f))} {
 		if i > 0 && len(t) > 0 {
 			fmt.Fprintln(out) // the next write returns the same error
 		}
@@ -41,10 +41,10 @@ func (s *session) printStatus(out io.Writer, f *advice.Facts) error {
 	return nil
 }
 
-func summary(f *advice.Facts) (t table) {
+func summaryTable(f *advice.Facts) (t table) {
 	c := f.Cluster
 	t.add("Cluster", fmt.Sprintf("%s in namespace %s, engine %s, version %s", c.Name, c.Namespace, c.Spec.Engine, cmp.Or(c.Status.Version, "unknown")))
-	t.add("State", state(f))
+	t.add("State", describeState(f))
 	if upgrade := f.Condition(v1alpha1.ConditionUpgradeFinished); upgrade.Status == metav1.ConditionFalse {
 		t.add("Upgrade", "not finished: "+upgrade.Message)
 	}
@@ -54,10 +54,10 @@ func summary(f *advice.Facts) (t table) {
 	if spread := f.Condition(v1alpha1.ConditionMembersSpread); spread.Status == metav1.ConditionFalse {
 		t.add("Placement", "AT RISK: "+spread.Message)
 	}
-	t.add("Data", data(&c.Status))
-	t.add("Alarms", alarms(f))
-	t.add("Certificates", certificates(c.Status.TLS))
-	t.add("Last backup", lastBackup(c.Status.LastBackup))
+	t.add("Data", describeData(&c.Status))
+	t.add("Alarms", describeAlarms(f))
+	t.add("Certificates", describeCertificates(c.Status.TLS))
+	t.add("Last backup", describeLastBackup(c.Status.LastBackup))
 	for _, schedule := range f.Schedules {
 		t.add("Schedule", describeSchedule(&schedule))
 	}
@@ -70,24 +70,24 @@ func summary(f *advice.Facts) (t table) {
 	return t
 }
 
-func state(f *advice.Facts) string {
+func describeState(f *advice.Facts) string {
 	ready := f.Condition(v1alpha1.ConditionReady)
-	switch serves := f.Condition(v1alpha1.ConditionAvailable).Status; {
+	switch available := f.Condition(v1alpha1.ConditionAvailable).Status; {
 	case ready.Status == "":
 		return "not reported yet"
 	case ready.Status == metav1.ConditionTrue:
 		return "Ready, " + ready.Message
 	case len(f.Cluster.Status.Alarms) > 0:
 		return fmt.Sprintf("not Ready (%s), requests are rejected because of an alarm", ready.Reason)
-	case serves == metav1.ConditionTrue:
+	case available == metav1.ConditionTrue:
 		return fmt.Sprintf("not Ready (%s), but available", ready.Reason)
-	case serves == metav1.ConditionFalse:
+	case available == metav1.ConditionFalse:
 		return fmt.Sprintf("DOWN (%s), no quorum", ready.Reason)
 	}
 	return fmt.Sprintf("unknown (%s)", ready.Reason)
 }
 
-func data(status *v1alpha1.MetaStoreClusterStatus) string {
+func describeData(status *v1alpha1.MetaStoreClusterStatus) string {
 	var largest, quota int64
 	for _, m := range status.Members {
 		largest = max(largest, m.DBSizeBytes)
@@ -98,10 +98,10 @@ func data(status *v1alpha1.MetaStoreClusterStatus) string {
 	if largest == 0 {
 		return fmt.Sprintf("size unknown, revision %d", status.Revision)
 	}
-	return fmt.Sprintf("%s, revision %d", use(largest, quota), status.Revision)
+	return fmt.Sprintf("%s, revision %d", formatUsage(largest, quota), status.Revision)
 }
 
-func alarms(f *advice.Facts) string {
+func describeAlarms(f *advice.Facts) string {
 	var all []string
 	for _, a := range f.Cluster.Status.Alarms {
 		all = append(all, fmt.Sprintf("%s on %s", a.Type, cmp.Or(a.Member, "member "+a.MemberID)))
@@ -117,7 +117,7 @@ func alarms(f *advice.Facts) string {
 	return "none"
 }
 
-func certificates(tls *v1alpha1.TLSStatus) string {
+func describeCertificates(tls *v1alpha1.TLSStatus) string {
 	if tls == nil || len(tls.Certificates) == 0 {
 		return "none"
 	}
@@ -127,16 +127,16 @@ func certificates(tls *v1alpha1.TLSStatus) string {
 		if c.NotAfter.Time.Before(time.Now()) {
 			verb = "EXPIRED"
 		}
-		all = append(all, fmt.Sprintf("%s %s %s", c.Name, verb, when(c.NotAfter.Time)))
+		all = append(all, fmt.Sprintf("%s %s %s", c.Name, verb, relativeTime(c.NotAfter.Time)))
 	}
 	return strings.Join(all, ", ")
 }
 
-func lastBackup(b *v1alpha1.LastBackupStatus) string {
+func describeLastBackup(b *v1alpha1.LastBackupStatus) string {
 	if b == nil {
 		return "none"
 	}
-	return fmt.Sprintf("%s, %s, revision %d, %s", b.Name, when(b.CompletedAt.Time), b.Revision, size(b.StoredBytes))
+	return fmt.Sprintf("%s, %s, revision %d, %s", b.Name, relativeTime(b.CompletedAt.Time), b.Revision, formatSize(b.StoredBytes))
 }
 
 func describeSchedule(s *v1alpha1.MetaStoreBackupSchedule) string {
@@ -144,10 +144,10 @@ func describeSchedule(s *v1alpha1.MetaStoreBackupSchedule) string {
 	if s.Spec.Suspend {
 		text += ", suspended"
 	} else if next := s.Status.NextScheduleTime; next != nil {
-		text += ", next backup " + when(next.Time)
+		text += ", next backup " + relativeTime(next.Time)
 	}
 	if c := s.Status.Changes; c != nil && c.From != nil && c.Until != nil {
-		text += fmt.Sprintf(", recovery window from %s to %s", when(c.From.Time), when(c.Until.Time))
+		text += fmt.Sprintf(", recovery window from %s to %s", relativeTime(c.From.Time), relativeTime(c.Until.Time))
 	}
 	return text
 }
@@ -155,7 +155,7 @@ func describeSchedule(s *v1alpha1.MetaStoreBackupSchedule) string {
 func countKeyspaces(f *advice.Facts) string {
 	ready := 0
 	for _, k := range f.Keyspaces {
-		if f.Readiness(&k).Status == metav1.ConditionTrue {
+		if f.KeyspaceReadiness(&k).Status == metav1.ConditionTrue {
 			ready++
 		}
 	}
@@ -170,7 +170,7 @@ func (s *session) findingTable(all []advice.Finding) (t table) {
 	}
 	first := all[0]
 	t.add("Cause", first.Cause)
-	t.add("Next step", first.Step)
+	t.add("Next step", first.Remedy)
 	if first.Command != nil {
 		t.add("", s.commandLine(first.Namespace, first.Command...))
 	}

@@ -21,7 +21,7 @@ settings. It contains no Secrets, and none of the stored keys or values. It does
 names of namespaces, nodes, keyspaces, images and buckets.`
 
 // bundleQueries lists the commands whose output goes into a support bundle, with their file names.
-var questions = []struct {
+var bundleQueries = []struct {
 	file    string
 	command []string
 }{
@@ -48,10 +48,10 @@ func (s *session) bundleCommand() *cobra.Command {
 		if err := errors.Join(ctx.Err(), b.Close(), out.Close()); err != nil {
 			return errors.Join(fmt.Errorf("write %s: %w", file, err), os.Remove(file))
 		}
-		if n := b.Missing(); n > 0 {
-			s.say("%d items could not be collected. See %s in the bundle for the reasons.", n, bundle.MissingFile)
+		if n := b.MissingCount(); n > 0 {
+			s.logf("%d items could not be collected. See %s in the bundle for the reasons.", n, bundle.MissingFile)
 		}
-		return write(s.Out, "Wrote the support bundle to %s.", file)
+		return printResult(s.Out, "Wrote the support bundle to %s.", file)
 	})
 	cmd.Long = bundleLong
 	cmd.Flags().StringVarP(&file, "output", "o", "", "Output file, which must not exist (default: named after the cluster and the current time).")
@@ -71,15 +71,15 @@ func (s *session) fillBundle(ctx context.Context, b *bundle.Bundle, f *advice.Fa
 	if err != nil {
 		b.Add("operator", nil, err)
 	}
-	(&bundle.Collector{API: s.api, Facts: f, OperatorPods: operators, To: b, Tell: s.say}).Collect(ctx)
+	(&bundle.Collector{API: s.api, Facts: f, OperatorPods: operators, Bundle: b, Progress: s.logf}).Collect(ctx)
 
-	s.say("Querying the members.")
+	s.logf("Querying the members.")
 	for _, pod := range f.Pods {
-		answer, err := s.ask(ctx, f, pod.Name, "ctl", "endpoint", "status", "--write-out=fields")
-		b.Add("member/"+pod.Name+".txt", answer, err)
+		output, err := s.queryMember(ctx, f, pod.Name, "ctl", "endpoint", "status", "--write-out=fields")
+		b.Add("member/"+pod.Name+".txt", output, err)
 	}
-	for _, q := range questions {
-		answer, err := s.ask(ctx, f, "", q.command[0], q.command[1:]...)
-		b.Add("member/"+q.file, answer, err)
+	for _, q := range bundleQueries {
+		output, err := s.queryMember(ctx, f, "", q.command[0], q.command[1:]...)
+		b.Add("member/"+q.file, output, err)
 	}
 }

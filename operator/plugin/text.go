@@ -48,18 +48,18 @@ func printable(text string) string {
 
 func orNone(text string) string { return cmp.Or(text, none) }
 
-func size(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0))) }
+func formatSize(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0))) }
 
 // formatUsage formats a size together with its share of the quota.
-func use(bytes, quotaBytes int64) string {
+func formatUsage(bytes, quotaBytes int64) string {
 	if quotaBytes <= 0 {
-		return size(bytes)
+		return formatSize(bytes)
 	}
-	return fmt.Sprintf("%s of %s (%.0f %%)", size(bytes), size(quotaBytes), 100*float64(bytes)/float64(quotaBytes))
+	return fmt.Sprintf("%s of %s (%.0f %%)", formatSize(bytes), formatSize(quotaBytes), 100*float64(bytes)/float64(quotaBytes))
 }
 
 // relativeTime formats t relative to now, such as "in 5m" or "2h ago".
-func when(t time.Time) string {
+func relativeTime(t time.Time) string {
 	if left := time.Until(t); left > 0 {
 		return "in " + duration.HumanDuration(left)
 	}
@@ -69,7 +69,7 @@ func when(t time.Time) string {
 var plainWord = regexp.MustCompile(`^[A-Za-z0-9_@%+=:,./-]+$`)
 
 // shellQuote quotes a word for the user's shell, if necessary.
-func quoted(word string) string {
+func shellQuote(word string) string {
 	if plainWord.MatchString(word) {
 		return word
 	}

@@ -10,7 +10,7 @@ import (
 
 // AllowsNamespace reports whether a cluster serves MetaStoreKeyspaces from a namespace. The namespace's
 // labels are needed only if SelectsNamespacesByLabel is true.
-func Admits(c *v1alpha1.MetaStoreCluster, namespace *corev1.Namespace) bool {
+func AllowsNamespace(c *v1alpha1.MetaStoreCluster, namespace *corev1.Namespace) bool {
 	if c.Spec.Keyspaces == nil {
 		return false
 	}
@@ -34,7 +34,7 @@ func Admits(c *v1alpha1.MetaStoreCluster, namespace *corev1.Namespace) bool {
 }
 
 // SelectsNamespacesByLabel reports whether a cluster selects its allowed namespaces with a label selector.
-func AdmitsByLabels(c *v1alpha1.MetaStoreCluster) bool {
+func SelectsNamespacesByLabel(c *v1alpha1.MetaStoreCluster) bool {
 	k := c.Spec.Keyspaces
 	return k != nil && k.AllowedNamespaces != nil && k.AllowedNamespaces.From == v1alpha1.NamespacesSelector
 }

@@ -10,7 +10,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-func TestAdmits(t *testing.T) {
+func TestAllowsNamespace(t *testing.T) {
 	allow := func(from v1alpha1.NamespacesFrom, s *metav1.LabelSelector) *v1alpha1.KeyspacesSpec {
 		return &v1alpha1.KeyspacesSpec{AllowedNamespaces: &v1alpha1.AllowedNamespaces{From: from, Selector: s}}
 	}
@@ -40,7 +40,7 @@ func TestAdmits(t *testing.T) {
 		}{
 			{"apps", nil, tc.own}, {"blue", map[string]string{"tenant": "yes"}, tc.tenant}, {"other", map[string]string{"tenant": "no"}, tc.other},
 		} {
-			if got := resources.Admits(cluster, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: n.name, Labels: n.labels}}); got != n.want {
+			if got := resources.AllowsNamespace(cluster, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: n.name, Labels: n.labels}}); got != n.want {
 				t.Errorf("%s: the cluster in apps admits %s: %v", tc.name, n.name, got)
 			}
 		}

@@ -19,12 +19,12 @@ const annotationArchitectures = "metastore.io/architectures"
 // both images are built for the same architectures. The operator's own comes last because it would change
 // whenever the operator moves to a node of another architecture. If the user selects the nodes, that fallback
 // is skipped and any architecture is allowed.
-func Architectures(told, has []string, user *v1alpha1.PodTemplateOverlay) []string {
+func Architectures(configured, current []string, user *v1alpha1.PodTemplateOverlay) []string {
 	switch {
-	case len(told) > 0:
-		return told
-	case len(has) > 0:
-		return has
+	case len(configured) > 0:
+		return configured
+	case len(current) > 0:
+		return current
 	case user != nil && user.Spec != nil && (len(user.Spec.NodeSelector) > 0 || user.Spec.Affinity != nil && user.Spec.Affinity.NodeAffinity != nil):
 		return nil
 	}
@@ -34,19 +34,19 @@ func Architectures(told, has []string, user *v1alpha1.PodTemplateOverlay) []stri
 // JobArchitectures returns the node architectures for a cluster's Jobs and archivers. An empty result allows
 // any. A cluster that has served keeps the architectures of its members. c is nil if the cluster no longer
 // exists.
-func ArchitecturesBeside(c *v1alpha1.MetaStoreCluster, told []string) []string {
+func JobArchitectures(c *v1alpha1.MetaStoreCluster, configured []string) []string {
 	switch {
 	case c == nil:
-		return Architectures(told, nil, nil)
+		return Architectures(configured, nil, nil)
 	case c.Status.ClusterID != "":
 		return c.Status.Architectures
 	}
-	return Architectures(told, c.Status.Architectures, c.Spec.PodTemplate)
+	return Architectures(configured, c.Status.Architectures, c.Spec.PodTemplate)
 }
 
 // ArchitecturesFromAnnotations returns the architectures that WithArchitectures has recorded on a
 // StatefulSet.
-func SetArchitectures(annotations map[string]string) []string {
+func ArchitecturesFromAnnotations(annotations map[string]string) []string {
 	if annotations[annotationArchitectures] == "" {
 		return nil
 	}
@@ -62,8 +62,8 @@ func (b Builder) WithArchitectures(architectures []string) Builder {
 
 // requireArchitectures adds a required node affinity for the architectures. If the user already selects nodes
 // by architecture, the affinity is unchanged, because the user may run a different image.
-func onArchitectures(architectures []string, user v1alpha1.PodSpecOverlay, affinity *corev1.Affinity) *corev1.Affinity {
-	if len(architectures) == 0 || namesArchitecture(user) {
+func requireArchitectures(architectures []string, user v1alpha1.PodSpecOverlay, affinity *corev1.Affinity) *corev1.Affinity {
+	if len(architectures) == 0 || selectsArchitecture(user) {
 		return affinity
 	}
 	out := &corev1.Affinity{}
@@ -92,7 +92,7 @@ func onArchitectures(architectures []string, user v1alpha1.PodSpecOverlay, affin
 }
 
 // selectsArchitecture reports whether the user selects nodes by their architecture.
-func namesArchitecture(user v1alpha1.PodSpecOverlay) bool {
+func selectsArchitecture(user v1alpha1.PodSpecOverlay) bool {
 	if _, ok := user.NodeSelector[corev1.LabelArchStable]; ok {
 		return true
 	}

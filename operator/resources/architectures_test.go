@@ -13,29 +13,29 @@ import (
 func TestArchitecturesWithAnImage(t *testing.T) {
 	pool := &v1alpha1.PodTemplateOverlay{Spec: &v1alpha1.PodSpecOverlay{NodeSelector: map[string]string{"pool": "a"}}}
 	for _, c := range []struct {
-		told, has []string
-		user      *v1alpha1.PodTemplateOverlay
-		want      []string
+		configured, has []string
+		user            *v1alpha1.PodTemplateOverlay
+		want            []string
 	}{
 		{nil, nil, nil, []string{runtime.GOARCH}},
 		{nil, nil, pool, nil},
 		{nil, []string{"arm64"}, pool, []string{"arm64"}},
 		{[]string{"amd64", "arm64"}, []string{"arm64"}, pool, []string{"amd64", "arm64"}},
 	} {
-		if got := Architectures(c.told, c.has, c.user); !slices.Equal(got, c.want) {
-			t.Errorf("told %v, has %v, pods %v: got %v, want %v", c.told, c.has, c.user, got, c.want)
+		if got := Architectures(c.configured, c.has, c.user); !slices.Equal(got, c.want) {
+			t.Errorf("told %v, has %v, pods %v: got %v, want %v", c.configured, c.has, c.user, got, c.want)
 		}
 	}
 }
 
 // Jobs may run on the same architectures as the members, even if the cluster predates this rule.
-func TestJobsRunBesideTheMembers(t *testing.T) {
+func TestJobsUseTheMembersArchitectures(t *testing.T) {
 	c := one()
 	c.Status.ClusterID = "c1"
-	if got := ArchitecturesBeside(c, []string{"amd64"}); len(got) > 0 {
+	if got := JobArchitectures(c, []string{"amd64"}); len(got) > 0 {
 		t.Errorf("Jobs need %v, the members nothing", got)
 	}
-	if got := ArchitecturesBeside(nil, nil); !slices.Equal(got, []string{runtime.GOARCH}) {
+	if got := JobArchitectures(nil, nil); !slices.Equal(got, []string{runtime.GOARCH}) {
 		t.Errorf("without a cluster, Jobs need %v", got)
 	}
 }
@@ -50,7 +50,7 @@ func label(key string) corev1.NodeSelectorTerm {
 	return corev1.NodeSelectorTerm{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: key, Operator: corev1.NodeSelectorOpExists}}}
 }
 
-func TestPodsRunOnlyWhereThereIsAnImage(t *testing.T) {
+func TestPodsRequireSupportedArchitectures(t *testing.T) {
 	byName := corev1.NodeSelectorTerm{MatchFields: []corev1.NodeSelectorRequirement{{Key: "metadata.name", Operator: corev1.NodeSelectorOpIn, Values: []string{"a"}}}}
 	for _, c := range []struct {
 		name string
@@ -74,12 +74,12 @@ func TestPodsRunOnlyWhereThereIsAnImage(t *testing.T) {
 			cluster.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{Spec: &c.user}
 			b := builder(t, cluster).WithArchitectures([]string{"amd64"})
 			jobs := RestoreJobs{Builder: b, Restore: &v1alpha1.MetaStoreRestore{}}
-			for what, got := range map[string]*corev1.Affinity{
+			for purpose, got := range map[string]*corev1.Affinity{
 				"the members":   b.StatefulSet(1).Spec.Template.Spec.Affinity,
-				"the first Job": jobs.Fill("fill", Source{}, Filling{}).Spec.Template.Spec.Affinity,
+				"the first Job": jobs.RestoreVolume("fill", Source{}, RestoreOptions{}).Spec.Template.Spec.Affinity,
 			} {
 				if keys := requiredKeys(got); !slices.EqualFunc(keys, c.want, slices.Equal[[]string]) {
-					t.Errorf("%s: nodes need %v, want %v", what, keys, c.want)
+					t.Errorf("%s: nodes need %v, want %v", purpose, keys, c.want)
 				}
 			}
 			if a := c.user.Affinity; a != nil && a.NodeAffinity != nil && len(a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms[0].MatchExpressions) != 1 {
@@ -89,10 +89,10 @@ func TestPodsRunOnlyWhereThereIsAnImage(t *testing.T) {
 	}
 }
 
-func TestBackupsRunOnlyWhereThereIsAnImage(t *testing.T) {
+func TestBackupsRequireSupportedArchitectures(t *testing.T) {
 	b := &v1alpha1.MetaStoreBackup{Spec: v1alpha1.MetaStoreBackupSpec{BackupSettings: v1alpha1.BackupSettings{Destination: toVolume()}}}
 	for _, job := range []*corev1.PodSpec{
-		&TakeJob(b, full(), "image", UsersOfOperator, []string{"arm64"}, Members{}, 60).Spec.Template.Spec, &DeleteJob(b, nil, "image", UsersOfOperator, []string{"arm64"}, false).Spec.Template.Spec,
+		&BackupJob(b, full(), "image", OperatorAssignsUIDs, []string{"arm64"}, MemberConnection{}, 60).Spec.Template.Spec, &DeleteJob(b, nil, "image", OperatorAssignsUIDs, []string{"arm64"}, false).Spec.Template.Spec,
 	} {
 		if keys := requiredKeys(job.Affinity); len(keys) != 1 || !slices.Equal(keys[0], []string{corev1.LabelArchStable}) {
 			t.Errorf("%v: nodes need %v", job.Containers[0].Args, keys)
@@ -119,7 +119,7 @@ func requiredKeys(a *corev1.Affinity) [][]string {
 
 func TestAStatefulSetNamesItsArchitectures(t *testing.T) {
 	for _, a := range [][]string{nil, {"arm64"}, {"amd64", "arm64"}} {
-		if got := SetArchitectures(builder(t, one()).WithArchitectures(a).StatefulSet(1).Annotations); !slices.Equal(got, a) {
+		if got := ArchitecturesFromAnnotations(builder(t, one()).WithArchitectures(a).StatefulSet(1).Annotations); !slices.Equal(got, a) {
 			t.Errorf("%v reads back as %v", a, got)
 		}
 	}

@@ -25,12 +25,12 @@ const (
 	// AnnotationArchive holds, on an archiver pod, the location of the archive that the pod writes.
 	AnnotationArchive = "metastore.io/archive"
 	// labelSharedPVC identifies, on a pod, a PVC that the pod shares with other pods on its node.
-	labelClaim = "metastore.io/claim"
+	labelSharedPVC = "metastore.io/claim"
 
 	// lostNodeTolerationSeconds is how long an archiver stays on an unreachable node, instead of the
 	// Kubernetes default of five minutes. The archive stays intact if the old pod keeps running concurrently
 	// with the new one.
-	lostNodeSeconds = int64(30)
+	lostNodeTolerationSeconds = int64(30)
 )
 
 // Archiver describes the pod that writes a schedule's change archive. It has the same pod settings as the
@@ -41,13 +41,13 @@ type Archiver struct {
 	// Cluster is nil for a keyspace, whose cluster may be in another namespace.
 	Cluster       *v1alpha1.MetaStoreCluster
 	Image         string
-	Users         Users
+	UIDPolicy     UIDPolicy
 	Architectures []string
-	Members       Members
+	Members       MemberConnection
 	// PVC is the destination PVC, or nil for a bucket.
-	Claim *corev1.PersistentVolumeClaim
+	PVC *corev1.PersistentVolumeClaim
 	// SecretsHash covers the Secrets that the archiver reads only at startup. A change restarts the pod.
-	Version string
+	SecretsHash string
 	// RecipientsHash identifies the age recipients; empty without encryption, or if their Secret is missing.
 	RecipientsHash string
 }
@@ -63,31 +63,31 @@ func ArchiverLabels(schedule string) map[string]string {
 // ArchivePath returns the path of a schedule's change archive, relative to its destination. The path ends
 // with a prefix of the schedule's UID, because another Kubernetes cluster may use the same names and the same
 // destination.
-func ChangesArtifact(s *v1alpha1.MetaStoreBackupSchedule) string {
+func ArchivePath(s *v1alpha1.MetaStoreBackupSchedule) string {
 	t := &s.Spec.Template.Spec
-	return Artifact(t.Destination, fmt.Sprintf("%s/%s/%s/%.8s", s.Namespace, backedUp(t), ArchiverName(s.Name), s.UID))
+	return Artifact(t.Destination, fmt.Sprintf("%s/%s/%s/%.8s", s.Namespace, sourceName(t), ArchiverName(s.Name), s.UID))
 }
 
 // ArchiveLocation returns the URL of a schedule's change archive.
-func ChangesLocation(s *v1alpha1.MetaStoreBackupSchedule) string {
-	return Location(s.Spec.Template.Spec.Destination, ChangesArtifact(s))
+func ArchiveLocation(s *v1alpha1.MetaStoreBackupSchedule) string {
+	return Location(s.Spec.Template.Spec.Destination, ArchivePath(s))
 }
 
 // Deployment builds the archiver's Deployment. It uses the Recreate strategy, because the old and the new pod
 // may need the same volume.
 func (a Archiver) Deployment() *appsv1.Deployment {
 	s, yes, one := a.Schedule, true, int32(1)
-	labels := merged(Labels(instanceOf(s.Namespace, &s.Spec.Template.Spec)), ArchiverLabels(s.Name))
+	labels := mergeMaps(Labels(instanceLabel(s.Namespace, &s.Spec.Template.Spec)), ArchiverLabels(s.Name))
 	j := a.asJob()
 	pod := corev1.PodTemplateSpec{
 		ObjectMeta: metav1.ObjectMeta{
-			Labels:      merged(j.metadata().Labels, labels),
-			Annotations: merged(j.metadata().Annotations, map[string]string{AnnotationArchive: ChangesLocation(s), AnnotationConfigHash: a.Version}),
+			Labels:      mergeMaps(j.metadata().Labels, labels),
+			Annotations: mergeMaps(j.metadata().Annotations, map[string]string{AnnotationArchive: ArchiveLocation(s), AnnotationConfigHash: a.SecretsHash}),
 		},
-		Spec: lasting(j),
+		Spec: longRunningPodSpec(j),
 	}
-	if OnOneNode(a.Claim) {
-		ShareNode(&pod, a.Claim.Name)
+	if IsSingleNodePVC(a.PVC) {
+		ColocateByPVC(&pod, a.PVC.Name)
 	}
 	var annotations map[string]string
 	if a.RecipientsHash != "" {
@@ -115,17 +115,17 @@ func (a Archiver) Deployment() *appsv1.Deployment {
 func (a Archiver) asJob() Job {
 	t, changes := &a.Schedule.Spec.Template.Spec, a.Schedule.Spec.Changes
 	everySeconds, keepDays := v1alpha1.DefaultChangesEverySeconds, v1alpha1.DefaultChangesKeepDays
-	set(&everySeconds, changes.EverySeconds)
-	set(&keepDays, changes.KeepDays)
+	overrideInt32(&everySeconds, changes.EverySeconds)
+	overrideInt32(&keepDays, changes.KeepDays)
 	options := JobParts{Args: []string{
 		compressionArg(t.Compression), fmt.Sprintf("--every=%ds", everySeconds), fmt.Sprintf("--keep=%dh", 24*keepDays), fmt.Sprintf("--listen=:%d", ArchiverPort),
 	}}
 	members := a.Members
 	members.ClusterID = "" // a restore changes the cluster ID, but the archive continues
 	j := Job{
-		Image: a.Image, Users: a.Users, Architectures: a.Architectures, Resources: t.Resources,
-		Command: []string{"backup", "follow", ChangesArtifact(a.Schedule)},
-		Parts:   Destination(t.Destination, "--to", Writes).And(members.Parts(t.ClusterRef.Name), options, Encryption(t.Encryption, true, false)),
+		Image: a.Image, UIDPolicy: a.UIDPolicy, Architectures: a.Architectures, Resources: t.Resources,
+		Command: []string{"backup", "follow", ArchivePath(a.Schedule)},
+		Parts:   Destination(t.Destination, "--to", AccessWrite).Merge(members.Parts(t.ClusterRef.Name), options, Encryption(t.Encryption, true, false)),
 	}
 	if a.Cluster != nil {
 		j.PullPolicy, j.Pod = a.Cluster.Spec.ImagePullPolicy, a.Cluster.Spec.PodTemplate
@@ -135,10 +135,10 @@ func (a Archiver) asJob() Job {
 
 // longRunningPodSpec adapts a Job's pod to run indefinitely and report no result. The pod has no scratch
 // directory, because an emptyDir would keep kubectl drain and autoscalers from evicting it.
-func lasting(j Job) corev1.PodSpec {
+func longRunningPodSpec(j Job) corev1.PodSpec {
 	pod := j.podSpec()
 	pod.RestartPolicy = corev1.RestartPolicyAlways
-	pod.Tolerations = leavingLostNodes(pod.Tolerations)
+	pod.Tolerations = withLostNodeTolerations(pod.Tolerations)
 	c := &pod.Containers[0]
 	c.Args = slices.Concat(j.Command, j.Parts.Args)
 	pod.Volumes, c.VolumeMounts = j.Parts.Volumes, j.Parts.Mounts
@@ -158,8 +158,8 @@ func archiverProbe() *corev1.Probe {
 
 // withLostNodeTolerations adds tolerations of lostNodeTolerationSeconds, unless the user tolerates the same
 // taints.
-func leavingLostNodes(user []corev1.Toleration) []corev1.Toleration {
-	out, seconds := slices.Clone(user), lostNodeSeconds
+func withLostNodeTolerations(user []corev1.Toleration) []corev1.Toleration {
+	out, seconds := slices.Clone(user), lostNodeTolerationSeconds
 	for _, taint := range []string{corev1.TaintNodeNotReady, corev1.TaintNodeUnreachable} {
 		if !slices.ContainsFunc(user, func(t corev1.Toleration) bool { return t.Key == taint || t.Key == "" }) {
 			out = append(out, corev1.Toleration{Key: taint, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute, TolerationSeconds: &seconds})
@@ -169,12 +169,12 @@ func leavingLostNodes(user []corev1.Toleration) []corev1.Toleration {
 }
 
 // IsSingleNodePVC reports whether only one node at a time can write to a PVC. It returns false for nil.
-func OnOneNode(claim *corev1.PersistentVolumeClaim) bool {
-	return claim != nil && !slices.Contains(claim.Spec.AccessModes, corev1.ReadWriteMany)
+func IsSingleNodePVC(pvc *corev1.PersistentVolumeClaim) bool {
+	return pvc != nil && !slices.Contains(pvc.Spec.AccessModes, corev1.ReadWriteMany)
 }
 
 // MountedDestinationPVC returns the name of the destination PVC that a pod mounts, or "".
-func DestinationClaimOf(pod *corev1.PodSpec) string {
+func MountedDestinationPVC(pod *corev1.PodSpec) string {
 	for _, v := range pod.Volumes {
 		if v.Name == backupVolume && v.PersistentVolumeClaim != nil {
 			return v.PersistentVolumeClaim.ClaimName
@@ -188,9 +188,9 @@ func DestinationClaimOf(pod *corev1.PodSpec) string {
 //
 // Each pod carries the label that its affinity selects. So the first pod can run on any node, and a Job does
 // not wait for an archiver that no longer exists.
-func ShareNode(pod *corev1.PodTemplateSpec, claim string) {
-	label := map[string]string{labelClaim: fmt.Sprintf("%.8x", sha256.Sum256([]byte(claim)))} // the name may be too long for a label value
-	pod.Labels = merged(pod.Labels, label)
+func ColocateByPVC(pod *corev1.PodTemplateSpec, pvc string) {
+	label := map[string]string{labelSharedPVC: fmt.Sprintf("%.8x", sha256.Sum256([]byte(pvc)))} // the name may be too long for a label value
+	pod.Labels = mergeMaps(pod.Labels, label)
 	affinity := pod.Spec.Affinity.DeepCopy()
 	if affinity == nil {
 		affinity = &corev1.Affinity{}

@@ -12,30 +12,30 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-func archiverOf(c *v1alpha1.MetaStoreCluster, to v1alpha1.BackupDestination, users Users) Archiver {
-	a := Archiver{Cluster: c, Image: "registry.test/metastore:1", Users: users, Schedule: &v1alpha1.MetaStoreBackupSchedule{
+func archiverOf(c *v1alpha1.MetaStoreCluster, to v1alpha1.BackupDestination, uidPolicy UIDPolicy) Archiver {
+	a := Archiver{Cluster: c, Image: "registry.test/metastore:1", UIDPolicy: uidPolicy, Schedule: &v1alpha1.MetaStoreBackupSchedule{
 		ObjectMeta: metav1.ObjectMeta{Name: "nightly", Namespace: "apps", UID: "5d0a7c1e-0000-4000-8000-000000000004"},
 		Spec: v1alpha1.MetaStoreBackupScheduleSpec{
 			Changes: &v1alpha1.ChangesSpec{}, Template: v1alpha1.BackupTemplate{Spec: backupOf(c.Name, "", v1alpha1.BackupSettings{Destination: to}).Spec},
 		},
 	}}
 	if to.PVC != nil {
-		a.Claim = DestinationClaim("apps", to.PVC)
+		a.PVC = DestinationPVC("apps", to.PVC)
 	}
 	return a
 }
 
 func TestGoldenArchiver(t *testing.T) {
-	cluster := archiverOf(full(), toVolume(), UsersOfOperator)
-	cluster.Version = "1a2b"
-	cluster.Members = Members{Endpoints: []string{"https://a:2379", "https://b:2379"}, AuthoritySecret: "full-tls", Administrators: true, Root: true, ClusterID: "c1"}
+	cluster := archiverOf(full(), toVolume(), OperatorAssignsUIDs)
+	cluster.SecretsHash = "1a2b"
+	cluster.Members = MemberConnection{Endpoints: []string{"https://a:2379", "https://b:2379"}, CASecret: "full-tls", UseAdminCert: true, AuthEnabled: true, ClusterID: "c1"}
 
-	keyspace := archiverOf(one(), toBucket(), UsersOfOperator)
+	keyspace := archiverOf(one(), toBucket(), OperatorAssignsUIDs)
 	spec := &keyspace.Schedule.Spec
 	keyspace.Cluster, spec.Template.Spec.ClusterRef, spec.Template.Spec.KeyspaceRef = nil, v1alpha1.ClusterRef{}, &v1alpha1.KeyspaceRef{Name: "blue"}
 	spec.Changes = &v1alpha1.ChangesSpec{EverySeconds: ptr[int32](1), KeepDays: ptr[int32](7)}
 	spec.Template.Spec.Encryption = &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}}
-	keyspace.Members = Members{Endpoints: []string{"https://blue:2379"}, AuthoritySecret: "blue-keyspace", AuthorityKey: "ca.crt", ClientSecret: "blue-keyspace"}
+	keyspace.Members = MemberConnection{Endpoints: []string{"https://blue:2379"}, CASecret: "blue-keyspace", CAKey: "ca.crt", ClientSecret: "blue-keyspace"}
 	golden(t, "archiver.yaml", cluster.Deployment(), keyspace.Deployment())
 }
 
@@ -60,7 +60,7 @@ func TestSameOutput(t *testing.T) {
 			s.KeyspaceRef, s.ClusterRef = &v1alpha1.KeyspaceRef{Name: s.ClusterRef.Name}, v1alpha1.ClusterRef{}
 		}, false},
 	} {
-		a := archiverOf(one(), toBucket(), UsersOfOperator)
+		a := archiverOf(one(), toBucket(), OperatorAssignsUIDs)
 		spec := &a.Schedule.Spec.Template.Spec
 		a.RecipientsHash, spec.Encryption = "1a2b", &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}}
 		live := a.Deployment()
@@ -73,20 +73,20 @@ func TestSameOutput(t *testing.T) {
 
 // kubectl drain refuses to evict a pod with an emptyDir, and autoscalers keep its node.
 func TestAnArchiverHasNoLocalStorage(t *testing.T) {
-	for _, v := range archiverOf(one(), toBucket(), UsersOfOperator).Deployment().Spec.Template.Spec.Volumes {
+	for _, v := range archiverOf(one(), toBucket(), OperatorAssignsUIDs).Deployment().Spec.Template.Spec.Volumes {
 		if v.EmptyDir != nil {
 			t.Errorf("the volume %s is an emptyDir", v.Name)
 		}
 	}
 }
 
-func TestPodsThatShareAClaimShareANode(t *testing.T) {
-	a := archiverOf(one(), toVolume(), UsersOfOperator)
+func TestPodsThatShareAPVCShareANode(t *testing.T) {
+	a := archiverOf(one(), toVolume(), OperatorAssignsUIDs)
 	archiver := a.Deployment().Spec.Template
 	jobs := RestoreJobs{Builder: builder(t, full()), Restore: &v1alpha1.MetaStoreRestore{}}
-	before := jobs.Fill("fill", Source{Destination: toVolume()}, Filling{}).Spec.Template.DeepCopy()
-	job := jobs.Fill("fill", Source{Destination: toVolume()}, Filling{}).Spec.Template
-	ShareNode(&job, DestinationClaimOf(&job.Spec))
+	before := jobs.RestoreVolume("fill", Source{Destination: toVolume()}, RestoreOptions{}).Spec.Template.DeepCopy()
+	job := jobs.RestoreVolume("fill", Source{Destination: toVolume()}, RestoreOptions{}).Spec.Template
+	ColocateByPVC(&job, MountedDestinationPVC(&job.Spec))
 	for _, pod := range []corev1.PodTemplateSpec{archiver, job} {
 		terms := pod.Spec.Affinity.PodAffinity.RequiredDuringSchedulingIgnoredDuringExecution
 		wanted := labels.SelectorFromSet(terms[len(terms)-1].LabelSelector.MatchLabels)
@@ -94,16 +94,16 @@ func TestPodsThatShareAClaimShareANode(t *testing.T) {
 			t.Errorf("a pod wants to be near %s, but the pods have %v and %v", wanted, archiver.Labels, job.Labels)
 		}
 	}
-	if after := jobs.Fill("fill", Source{Destination: toVolume()}, Filling{}).Spec.Template; !reflect.DeepEqual(*before, after) {
+	if after := jobs.RestoreVolume("fill", Source{Destination: toVolume()}, RestoreOptions{}).Spec.Template; !reflect.DeepEqual(*before, after) {
 		t.Error("the affinity of the cluster was changed")
 	}
-	a.Claim.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadWriteMany}
+	a.PVC.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadWriteMany}
 	if affinity := a.Deployment().Spec.Template.Spec.Affinity; affinity != nil {
 		t.Errorf("all nodes can mount the claim, but the pod has %+v", affinity)
 	}
 }
 
-func TestJobsOfARestoreNameTheMoment(t *testing.T) {
+func TestRestoreJobsPassTheRecoveryTarget(t *testing.T) {
 	jobs := RestoreJobs{Builder: builder(t, one()), Restore: &v1alpha1.MetaStoreRestore{}}
 	for _, c := range []struct {
 		until v1alpha1.RestoreUntil
@@ -115,7 +115,7 @@ func TestJobsOfARestoreNameTheMoment(t *testing.T) {
 	} {
 		from := Source{Destination: toBucket(), Until: &c.until}
 		for _, pod := range []corev1.PodSpec{
-			jobs.Verify("verify", from).Spec.Template.Spec, jobs.Fill("fill", from, Filling{}).Spec.Template.Spec, jobs.Load("load", from, &corev1.Secret{}).Spec.Template.Spec,
+			jobs.Verify("verify", from).Spec.Template.Spec, jobs.RestoreVolume("fill", from, RestoreOptions{}).Spec.Template.Spec, jobs.Load("load", from, &corev1.Secret{}).Spec.Template.Spec,
 		} {
 			if args := pod.Containers[0].Args; slices.ContainsFunc(c.want, func(arg string) bool { return !slices.Contains(args, arg) }) {
 				t.Errorf("got %v, want %v among them", args, c.want)

@@ -21,11 +21,11 @@ func (a Archiver) SameOutput(live *appsv1.Deployment) bool {
 	if was := live.Annotations[annotationRecipients]; was != "" && a.RecipientsHash != "" && was != a.RecipientsHash {
 		return false
 	}
-	return slices.Equal(outputOf(&a.Deployment().Spec.Template), outputOf(&live.Spec.Template))
+	return slices.Equal(outputSettings(&a.Deployment().Spec.Template), outputSettings(&live.Spec.Template))
 }
 
 // outputSettings lists the settings of an archiver's pod that SameOutput compares.
-func outputOf(pod *corev1.PodTemplateSpec) []string {
+func outputSettings(pod *corev1.PodTemplateSpec) []string {
 	out := []string{"source=" + pod.Labels[labelInstance], "archive=" + pod.Annotations[AnnotationArchive]}
 	for _, v := range pod.Spec.Volumes {
 		if v.Name == encryptName && v.Secret != nil {

@@ -16,10 +16,10 @@ var argoCDOptions = map[string][]string{
 
 // MissingArgoCDAnnotations returns the annotations to set on a PVC to protect it from Argo CD. The result is
 // empty if the existing annotations suffice. Options that others have set are preserved.
-func KeepFromArgoCD(has map[string]string) map[string]string {
+func MissingArgoCDAnnotations(existing map[string]string) map[string]string {
 	out := map[string]string{}
 	for name, wanted := range argoCDOptions {
-		options := strings.FieldsFunc(has[name], func(r rune) bool { return r == ',' || r == ' ' })
+		options := strings.FieldsFunc(existing[name], func(r rune) bool { return r == ',' || r == ' ' })
 		missing := slices.DeleteFunc(slices.Clone(wanted), func(o string) bool { return slices.Contains(options, o) })
 		if len(missing) > 0 {
 			out[name] = strings.Join(append(options, missing...), ",")

@@ -25,51 +25,51 @@ const (
 )
 
 // MemberConnection describes how a Job connects to a cluster's members as a client.
-type Members struct {
+type MemberConnection struct {
 	// Endpoints are the client URLs of all members.
 	Endpoints []string
 	// CASecret holds the CA of the members' serving certificates, and is empty if client TLS is disabled.
 	// ClientSecret holds the client certificate to present, and is empty if there is none.
-	AuthoritySecret, ClientSecret string
+	CASecret, ClientSecret string
 	// UseAdminCert is true if the Job presents the admin certificate in CASecret. The Job needs it to read
 	// all keyspaces as soon as any member requires it. Members that do not trust it yet reject the Job, which
 	// then tries another member.
-	Administrators bool
+	UseAdminCert bool
 	// CAKey is the data key of the CA certificate in CASecret. If it is empty, the key of a cluster's Secret
 	// is used.
-	AuthorityKey string
+	CAKey string
 	// AuthEnabled is true if authentication is enabled, so that the Job logs in as root.
-	Root bool
+	AuthEnabled bool
 	// ClusterID is the cluster ID in hexadecimal, or empty if unknown.
 	ClusterID string
 }
 
 // Parts returns the settings with which a container connects to the members of the named
 // cluster.
-func (m Members) Parts(cluster string) JobParts {
+func (m MemberConnection) Parts(cluster string) JobParts {
 	parts := JobParts{Args: []string{"--endpoints=" + strings.Join(m.Endpoints, ",")}}
 	if m.ClusterID != "" {
 		parts.Args = append(parts.Args, "--cluster-id="+m.ClusterID)
 	}
-	if m.Root {
+	if m.AuthEnabled {
 		parts.Args = append(parts.Args, "--user=root")
 		parts.Env = append(parts.Env, secretEnv("METASTORE_PASSWORD", CredentialsName(cluster), corev1.BasicAuthPasswordKey, false))
 	}
-	if m.AuthoritySecret != "" {
-		parts = parts.And(m.tls())
+	if m.CASecret != "" {
+		parts = parts.Merge(m.tls())
 	}
 	return parts
 }
 
-func (m Members) tls() JobParts {
+func (m MemberConnection) tls() JobParts {
 	mode := int32(0o440)
-	authority := cmp.Or(m.AuthorityKey, EndClient.AuthorityKey())
-	sources := []corev1.VolumeProjection{projected(m.AuthoritySecret, authority)}
-	args := []string{"--cacert=" + membersTLSDir + "/" + authority}
+	caKey := cmp.Or(m.CAKey, RoleClient.CACertKey())
+	sources := []corev1.VolumeProjection{projected(m.CASecret, caKey)}
+	args := []string{"--cacert=" + membersTLSDir + "/" + caKey}
 	switch {
-	case m.Administrators:
-		cert, key := EndAdmin.CertificateKey(), EndAdmin.PrivateKey()
-		sources = append(sources, projected(m.AuthoritySecret, cert, key))
+	case m.UseAdminCert:
+		cert, key := RoleAdmin.CertificateKey(), RoleAdmin.PrivateKey()
+		sources = append(sources, projected(m.CASecret, cert, key))
 		args = append(args, "--cert="+membersTLSDir+"/"+cert, "--key="+membersTLSDir+"/"+key)
 	case m.ClientSecret != "":
 		sources = append(sources, projected(m.ClientSecret, corev1.TLSCertKey, corev1.TLSPrivateKeyKey))
@@ -99,11 +99,11 @@ func BackupArtifact(b *v1alpha1.MetaStoreBackup) string {
 	if b.Status.Artifact != "" {
 		return b.Status.Artifact
 	}
-	return Artifact(b.Spec.Destination, fmt.Sprintf("%s/%s/%s/%.8s", b.Namespace, backedUp(&b.Spec), b.Name, b.UID))
+	return Artifact(b.Spec.Destination, fmt.Sprintf("%s/%s/%s/%.8s", b.Namespace, sourceName(&b.Spec), b.Name, b.UID))
 }
 
 // sourceName returns the name of the cluster or keyspace that is backed up.
-func backedUp(s *v1alpha1.MetaStoreBackupSpec) string {
+func sourceName(s *v1alpha1.MetaStoreBackupSpec) string {
 	if s.KeyspaceRef != nil {
 		return s.KeyspaceRef.Name
 	}
@@ -112,41 +112,41 @@ func backedUp(s *v1alpha1.MetaStoreBackupSpec) string {
 
 // SameBackupSource reports whether two backups are of the same cluster, or of the same keyspace. A cluster
 // and a keyspace may have the same name.
-func BackUpTheSame(a, b *v1alpha1.MetaStoreBackupSpec) bool {
-	return (a.KeyspaceRef == nil) == (b.KeyspaceRef == nil) && backedUp(a) == backedUp(b)
+func SameBackupSource(a, b *v1alpha1.MetaStoreBackupSpec) bool {
+	return (a.KeyspaceRef == nil) == (b.KeyspaceRef == nil) && sourceName(a) == sourceName(b)
 }
 
 // HasUniquePath reports whether the artifact path contains the backup's UID, so that no other backup can use
 // it.
-func HasOwnPlace(b *v1alpha1.MetaStoreBackup) bool {
+func HasUniquePath(b *v1alpha1.MetaStoreBackup) bool {
 	return strings.HasSuffix(BackupArtifact(b), fmt.Sprintf("/%.8s", b.UID))
 }
 
 // ArtifactFromJob returns the NAME argument of a Job that runs "backup take NAME", or "" if there is no Job.
-func TakenArtifact(take *batchv1.Job) string {
-	if take == nil || len(take.Spec.Template.Spec.Containers) == 0 || len(take.Spec.Template.Spec.Containers[0].Args) < 3 {
+func ArtifactFromJob(job *batchv1.Job) string {
+	if job == nil || len(job.Spec.Template.Spec.Containers) == 0 || len(job.Spec.Template.Spec.Containers[0].Args) < 3 {
 		return ""
 	}
-	return take.Spec.Template.Spec.Containers[0].Args[2]
+	return job.Spec.Template.Spec.Containers[0].Args[2]
 }
 
 // BackupJobName returns the name of the Job that writes a backup's artifact, and DeleteJobName the name of
 // the Job that deletes it.
-func TakeJobName(backup string) string   { return JobName(backup, "take") }
+func BackupJobName(backup string) string { return JobName(backup, "take") }
 func DeleteJobName(backup string) string { return JobName(backup, "delete") }
 
 // BackupJob builds the Job that takes a backup. cluster is nil for a keyspace, whose cluster may be in
 // another namespace. deadlineSeconds is the time remaining until the backup's deadline.
-func TakeJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, users Users, architectures []string, m Members, deadlineSeconds int64) *batchv1.Job {
+func BackupJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, uidPolicy UIDPolicy, architectures []string, m MemberConnection, deadlineSeconds int64) *batchv1.Job {
 	s := b.Spec.BackupSettings
 	test := s.Verify == v1alpha1.VerifyRestoreTest
 	options := JobParts{Args: []string{compressionArg(s.Compression), "--verify=checksum", "--scratch=" + scratchDir}}
 	if test {
 		options.Args[1] = "--verify=restore-test"
 	}
-	j := backupJob(b, cluster, image, users, architectures)
-	j.Name, j.Command = TakeJobName(b.Name), []string{"backup", "take", BackupArtifact(b)}
-	j.Parts = Destination(s.Destination, "--to", Writes).And(m.Parts(b.Spec.ClusterRef.Name), options, Encryption(s.Encryption, true, test))
+	j := baseBackupJob(b, cluster, image, uidPolicy, architectures)
+	j.Name, j.Command = BackupJobName(b.Name), []string{"backup", "take", BackupArtifact(b)}
+	j.Parts = Destination(s.Destination, "--to", AccessWrite).Merge(m.Parts(b.Spec.ClusterRef.Name), options, Encryption(s.Encryption, true, test))
 	j.Resources, j.DeadlineSeconds, j.BackoffLimit = s.Resources, deadlineSeconds, defaultBackupBackoffLimit
 	if s.BackoffLimit != nil {
 		j.BackoffLimit = *s.BackoffLimit
@@ -157,15 +157,15 @@ func TakeJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, im
 // DeleteJob builds the Job that deletes a backup's artifact. cluster is nil if it no longer exists. If the
 // artifact's path is not unique, the Job deletes the artifact only if it came from this cluster. With
 // incompleteOnly, the Job keeps a complete backup.
-func DeleteJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, users Users, architectures []string, leftovers bool) *batchv1.Job {
-	j := backupJob(b, cluster, image, users, architectures)
+func DeleteJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, uidPolicy UIDPolicy, architectures []string, incompleteOnly bool) *batchv1.Job {
+	j := baseBackupJob(b, cluster, image, uidPolicy, architectures)
 	j.Name, j.Command = DeleteJobName(b.Name), []string{"backup", "delete", BackupArtifact(b)}
-	j.Parts = Destination(b.Spec.Destination, "--from", Writes)
-	if cluster != nil && !HasOwnPlace(b) {
-		j.Parts = j.Parts.And(JobParts{Args: []string{"--cluster-id=" + cluster.Status.ClusterID}})
+	j.Parts = Destination(b.Spec.Destination, "--from", AccessWrite)
+	if cluster != nil && !HasUniquePath(b) {
+		j.Parts = j.Parts.Merge(JobParts{Args: []string{"--cluster-id=" + cluster.Status.ClusterID}})
 	}
-	if leftovers {
-		j.Parts = j.Parts.And(JobParts{Args: []string{"--incomplete"}})
+	if incompleteOnly {
+		j.Parts = j.Parts.Merge(JobParts{Args: []string{"--incomplete"}})
 	}
 	j.Resources, j.DeadlineSeconds, j.BackoffLimit = b.Spec.Resources, deletionDeadlineSeconds, deletionBackoffLimit
 	return j.Object()
@@ -179,7 +179,7 @@ func compressionArg(c v1alpha1.BackupCompression) string {
 }
 
 // instanceLabel returns the instance label for the pods that back up a cluster or a keyspace.
-func instanceOf(namespace string, s *v1alpha1.MetaStoreBackupSpec) string {
+func instanceLabel(namespace string, s *v1alpha1.MetaStoreBackupSpec) string {
 	if s.KeyspaceRef != nil {
 		return KeyspaceName(namespace, s.KeyspaceRef.Name) // the same as on the keyspace's Secret
 	}
@@ -195,10 +195,10 @@ func BackupImage(cluster *v1alpha1.MetaStoreCluster, serverImage string) string 
 	return cmp.Or(cluster.Status.Image, Image(&cluster.Spec, serverImage))
 }
 
-func backupJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, users Users, architectures []string) Job {
+func baseBackupJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, uidPolicy UIDPolicy, architectures []string) Job {
 	yes := true
 	j := Job{
-		Namespace: b.Namespace, Cluster: instanceOf(b.Namespace, &b.Spec), Component: ComponentBackup, Image: image, Users: users, Architectures: architectures,
+		Namespace: b.Namespace, Cluster: instanceLabel(b.Namespace, &b.Spec), Component: ComponentBackup, Image: image, UIDPolicy: uidPolicy, Architectures: architectures,
 		Owner: metav1.OwnerReference{
 			APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreBackup,
 			Name: b.Name, UID: b.UID, Controller: &yes, BlockOwnerDeletion: &yes,

@@ -44,11 +44,11 @@ func TestGoldenBackup(t *testing.T) {
 		Destination: toBucket(), Encryption: &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}},
 	})
 	golden(t, "backup.yaml",
-		TakeJob(plain, one(), image, UsersOfOperator, nil, Members{Endpoints: []string{"http://one-0.one-peers.apps.svc:2379"}}, 3600),
-		TakeJob(encrypted, full(), image, UsersOfOperator, nil, Members{Endpoints: []string{"https://a:2379", "https://b:2379"}, AuthoritySecret: "full-tls", Root: true, ClusterID: "c1"}, 600),
-		TakeJob(remote, secure(), image, UsersOfOperator, nil, Members{Endpoints: []string{"https://a:2379"}, AuthoritySecret: "secure-tls", ClientSecret: "secure-client-tls"}, 60),
-		DeleteJob(encrypted, full(), image, UsersOfOperator, nil, false), DeleteJob(remote, nil, image, UsersOfOperator, nil, false),
-		DestinationClaim("apps", encrypted.Spec.Destination.PVC))
+		BackupJob(plain, one(), image, OperatorAssignsUIDs, nil, MemberConnection{Endpoints: []string{"http://one-0.one-peers.apps.svc:2379"}}, 3600),
+		BackupJob(encrypted, full(), image, OperatorAssignsUIDs, nil, MemberConnection{Endpoints: []string{"https://a:2379", "https://b:2379"}, CASecret: "full-tls", AuthEnabled: true, ClusterID: "c1"}, 600),
+		BackupJob(remote, secure(), image, OperatorAssignsUIDs, nil, MemberConnection{Endpoints: []string{"https://a:2379"}, CASecret: "secure-tls", ClientSecret: "secure-client-tls"}, 60),
+		DeleteJob(encrypted, full(), image, OperatorAssignsUIDs, nil, false), DeleteJob(remote, nil, image, OperatorAssignsUIDs, nil, false),
+		DestinationPVC("apps", encrypted.Spec.Destination.PVC))
 }
 
 func TestLocations(t *testing.T) {
@@ -74,33 +74,33 @@ func TestBackupOfKeyspace(t *testing.T) {
 	k.Spec.ClusterRef, k.Spec.KeyspaceRef = v1alpha1.ClusterRef{}, &v1alpha1.KeyspaceRef{Name: "one"}
 	other := k.DeepCopy()
 	other.Spec.KeyspaceRef.Name = "two"
-	if BackUpTheSame(&cluster.Spec, &k.Spec) || BackUpTheSame(&k.Spec, &other.Spec) || !BackUpTheSame(&k.Spec, &k.DeepCopy().Spec) {
+	if SameBackupSource(&cluster.Spec, &k.Spec) || SameBackupSource(&k.Spec, &other.Spec) || !SameBackupSource(&k.Spec, &k.DeepCopy().Spec) {
 		t.Error("backups of a cluster and of keyspaces are mixed up")
 	}
 	if got := BackupArtifact(k); got != "apps/one/b/5d0a7c1e" {
 		t.Errorf("got %s", got)
 	}
-	j := TakeJob(k, nil, "image", UsersOfOperator, nil, Members{
-		Endpoints: []string{"https://one.test:2379"}, AuthoritySecret: "one-keyspace", AuthorityKey: "ca.crt", ClientSecret: "one-keyspace",
+	j := BackupJob(k, nil, "image", OperatorAssignsUIDs, nil, MemberConnection{
+		Endpoints: []string{"https://one.test:2379"}, CASecret: "one-keyspace", CAKey: "ca.crt", ClientSecret: "one-keyspace",
 	}, 60)
 	if args := strings.Join(j.Spec.Template.Spec.Containers[0].Args, " "); !strings.Contains(args, "--cacert=/etc/metastore/members/ca.crt") {
 		t.Errorf("the Job runs %s", args)
 	}
-	if ofCluster := TakeJob(cluster, one(), "image", UsersOfOperator, nil, Members{}, 60); ofCluster.Labels["app.kubernetes.io/instance"] == j.Labels["app.kubernetes.io/instance"] {
+	if ofCluster := BackupJob(cluster, one(), "image", OperatorAssignsUIDs, nil, MemberConnection{}, 60); ofCluster.Labels["app.kubernetes.io/instance"] == j.Labels["app.kubernetes.io/instance"] {
 		t.Errorf("both Jobs have the labels %v", j.Labels)
 	}
 }
 
 // An artifact keeps its path once the status or a Job has recorded it.
-func TestArtifactsStay(t *testing.T) {
+func TestArtifactPathsAreStable(t *testing.T) {
 	b := backupOf("one", "b", v1alpha1.BackupSettings{Destination: toBucket()})
-	if got, want := TakenArtifact(TakeJob(b, one(), "image", UsersOfOperator, nil, Members{}, 60)), BackupArtifact(b); got != want {
+	if got, want := ArtifactFromJob(BackupJob(b, one(), "image", OperatorAssignsUIDs, nil, MemberConnection{}, 60)), BackupArtifact(b); got != want {
 		t.Errorf("the Job takes %s, want %s", got, want)
 	}
 	deletion := func() string {
 		c := one()
 		c.Status.ClusterID = "c1"
-		return strings.Join(DeleteJob(b, c, "image", UsersOfOperator, nil, false).Spec.Template.Spec.Containers[0].Args, " ")
+		return strings.Join(DeleteJob(b, c, "image", OperatorAssignsUIDs, nil, false).Spec.Template.Spec.Containers[0].Args, " ")
 	}
 	if got := deletion(); strings.Contains(got, "--cluster-id") {
 		t.Errorf("the backup has a place of its own, but an older server may not know the flag: %s", got)
@@ -118,8 +118,8 @@ func TestJobNamesFitAndDiffer(t *testing.T) {
 	long := strings.Repeat("a", 100)
 	seen := map[string]bool{}
 	for _, owner := range []string{"b", long, long[:99] + "b"} {
-		for _, name := range []string{TakeJobName(owner), DeleteJobName(owner)} {
-			if len(name) > jobNameLength || seen[name] {
+		for _, name := range []string{BackupJobName(owner), DeleteJobName(owner)} {
+			if len(name) > maxJobNameLength || seen[name] {
 				t.Errorf("the Job of %s is called %s, which is too long or another's", owner, name)
 			}
 			seen[name] = true
@@ -130,7 +130,7 @@ func TestJobNamesFitAndDiffer(t *testing.T) {
 func TestDerivedNamesAreValidWhereverTheOwnerHasADot(t *testing.T) {
 	for dot := 1; dot < 99; dot++ {
 		owner := strings.Repeat("a", dot) + "." + strings.Repeat("b", 99-dot)
-		for _, name := range []string{TakeJobName(owner), DeleteJobName(owner), RestoreJobName(owner, "verify"), KeyspaceName("apps", owner)} {
+		for _, name := range []string{BackupJobName(owner), DeleteJobName(owner), RestoreJobName(owner, "verify"), KeyspaceName("apps", owner)} {
 			if errs := append(validation.IsDNS1123Subdomain(name), validation.IsValidLabelValue(name)...); len(errs) > 0 {
 				t.Errorf("%s, derived from %s: %v", name, owner, errs)
 			}
@@ -138,7 +138,7 @@ func TestDerivedNamesAreValidWhereverTheOwnerHasADot(t *testing.T) {
 	}
 	// An upgraded operator has to find the Jobs of its predecessor.
 	prefix := strings.Repeat("a", 42) + "-"
-	if name := TakeJobName(prefix + "nightly"); !strings.HasPrefix(name, prefix+"-") {
+	if name := BackupJobName(prefix + "nightly"); !strings.HasPrefix(name, prefix+"-") {
 		t.Errorf("a valid name has changed to %s", name)
 	}
 }

@@ -13,10 +13,10 @@ var CertificateKind = schema.GroupVersionKind{Group: "cert-manager.io", Version:
 
 // CertificateName returns the name of the Certificate for a port or for the operator itself, which is also
 // the name of the Secret that cert-manager writes.
-func CertificateName(cluster, what string) string { return cluster + "-" + what + "-cert" }
+func CertificateName(cluster, purpose string) string { return cluster + "-" + purpose + "-cert" }
 
 // Certificate builds a cert-manager Certificate. A client-only certificate needs no DNS names.
-func (b Builder) Certificate(what, commonName string, names []string, server, client bool, issuer v1alpha1.CertManagerIssuer) *unstructured.Unstructured {
+func (b Builder) Certificate(purpose, commonName string, names []string, server, client bool, issuer v1alpha1.CertManagerIssuer) *unstructured.Unstructured {
 	usages := []any{"digital signature"}
 	if server {
 		usages = append(usages, "server auth")
@@ -31,7 +31,7 @@ func (b Builder) Certificate(what, commonName string, names []string, server, cl
 		}
 	}
 	spec := map[string]any{
-		"secretName": CertificateName(b.cluster.Name, what), "commonName": commonName, "usages": usages, "issuerRef": ref,
+		"secretName": CertificateName(b.cluster.Name, purpose), "commonName": commonName, "usages": usages, "issuerRef": ref,
 		"privateKey": map[string]any{"algorithm": "ECDSA", "size": int64(256), "rotationPolicy": "Always"},
 	}
 	if len(names) > 0 {
@@ -43,7 +43,7 @@ func (b Builder) Certificate(what, commonName string, names []string, server, cl
 	}
 	o := &unstructured.Unstructured{Object: map[string]any{"spec": spec}}
 	o.SetGroupVersionKind(CertificateKind)
-	meta := b.meta(CertificateName(b.cluster.Name, what))
+	meta := b.meta(CertificateName(b.cluster.Name, purpose))
 	o.SetName(meta.Name)
 	o.SetNamespace(meta.Namespace)
 	o.SetLabels(meta.Labels)

@@ -30,43 +30,43 @@ type JobParts struct {
 	// ServiceAccount is the service account that the pod needs, or empty for the cluster's.
 	ServiceAccount string
 	// SharedPVC is true if other Jobs may mount one of the volumes concurrently.
-	SharedClaim bool
+	SharedPVC bool
 }
 
 // Merge returns p combined with others.
-func (p JobParts) And(others ...JobParts) JobParts {
+func (p JobParts) Merge(others ...JobParts) JobParts {
 	for _, o := range others {
 		p.Args, p.Env = append(p.Args, o.Args...), append(p.Env, o.Env...)
 		p.Volumes, p.Mounts = append(p.Volumes, o.Volumes...), append(p.Mounts, o.Mounts...)
-		p.ServiceAccount, p.SharedClaim = cmp.Or(p.ServiceAccount, o.ServiceAccount), p.SharedClaim || o.SharedClaim
+		p.ServiceAccount, p.SharedPVC = cmp.Or(p.ServiceAccount, o.ServiceAccount), p.SharedPVC || o.SharedPVC
 	}
 	return p
 }
 
 // DestinationAccess is how a Job mounts a destination.
-type Access int
+type DestinationAccess int
 
 const (
 	// AccessWrite is for Jobs that write.
-	Writes Access = iota
+	AccessWrite DestinationAccess = iota
 	// AccessRead is for Jobs that only read. The pod's volume is writable, and only the container's mount is
 	// read-only. Otherwise Kubernetes would not adjust the files' ownership and SELinux labels, and the Job
 	// might be unable to read them.
-	Reads
+	AccessRead
 	// AccessReadOnlyVolume is for volumes that can only be attached read-only.
-	ReadsOnly
+	AccessReadOnlyVolume
 )
 
 // Destination returns the settings with which a Job accesses a destination. flag is --to or --from.
-func Destination(d v1alpha1.BackupDestination, flag string, access Access) JobParts {
+func Destination(d v1alpha1.BackupDestination, flag string, access DestinationAccess) JobParts {
 	if d.PVC != nil {
 		return JobParts{
-			SharedClaim: true,
-			Args:        []string{flag + "=" + backupDir},
+			SharedPVC: true,
+			Args:      []string{flag + "=" + backupDir},
 			Volumes: []corev1.Volume{{Name: backupVolume, VolumeSource: corev1.VolumeSource{
-				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: d.PVC.ClaimName, ReadOnly: access == ReadsOnly},
+				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: d.PVC.ClaimName, ReadOnly: access == AccessReadOnlyVolume},
 			}}},
-			Mounts: []corev1.VolumeMount{{Name: backupVolume, MountPath: backupDir, ReadOnly: access != Writes}},
+			Mounts: []corev1.VolumeMount{{Name: backupVolume, MountPath: backupDir, ReadOnly: access != AccessWrite}},
 		}
 	}
 	s := d.ObjectStore
@@ -91,7 +91,7 @@ func Destination(d v1alpha1.BackupDestination, flag string, access Access) JobPa
 	if s.AddressingStyle != "" && s.AddressingStyle != "Auto" {
 		parts.Args = append(parts.Args, "--s3-addressing-style="+strings.ToLower(s.AddressingStyle))
 	}
-	if s.ServerSideEncryption != "" && access == Writes {
+	if s.ServerSideEncryption != "" && access == AccessWrite {
 		parts.Args = append(parts.Args, "--s3-sse="+s.ServerSideEncryption)
 		if s.KMSKeyID != "" {
 			parts.Args = append(parts.Args, "--s3-sse-kms-key-id="+s.KMSKeyID)
@@ -101,7 +101,7 @@ func Destination(d v1alpha1.BackupDestination, flag string, access Access) JobPa
 	if s.CASecretRef != nil {
 		ca := secretParts("store-ca", s.CASecretRef.Name, storeCADir)
 		ca.Args = []string{"--s3-ca-file=" + storeCADir + "/" + v1alpha1.StoreKeyCA}
-		parts = parts.And(ca)
+		parts = parts.Merge(ca)
 	}
 	return parts
 }
@@ -162,7 +162,7 @@ func Encryption(e *v1alpha1.BackupEncryption, encrypt, decrypt bool) JobParts {
 
 // DestinationPVC builds the PVC that a destination asks the operator to create. The PVC has no owner, because
 // backups outlive their cluster.
-func DestinationClaim(namespace string, d *v1alpha1.PVCDestination) *corev1.PersistentVolumeClaim {
+func DestinationPVC(namespace string, d *v1alpha1.PVCDestination) *corev1.PersistentVolumeClaim {
 	mode := corev1.PersistentVolumeFilesystem
 	return &corev1.PersistentVolumeClaim{
 		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PersistentVolumeClaim"},

@@ -14,16 +14,16 @@ func TestObjectStoreOptions(t *testing.T) {
 	d := toBucket()
 	s := d.ObjectStore
 	s.CredentialsSecretRef, s.CASecretRef = nil, nil
-	plain := Destination(d, "--to", Writes)
+	plain := Destination(d, "--to", AccessWrite)
 	s.AddressingStyle = "Auto"
-	if got := Destination(d, "--to", Writes); !reflect.DeepEqual(got, plain) {
+	if got := Destination(d, "--to", AccessWrite); !reflect.DeepEqual(got, plain) {
 		t.Errorf("the default style adds something that older images refuse: %+v", got)
 	}
 
 	s.AddressingStyle, s.ServerSideEncryption, s.KMSKeyID = "Virtual", "aws:kms", "alias/backups"
-	for access, want := range map[Access][]string{
-		Writes: {"--s3-addressing-style=virtual", "--s3-sse=aws:kms", "--s3-sse-kms-key-id=alias/backups"},
-		Reads:  {"--s3-addressing-style=virtual"},
+	for access, want := range map[DestinationAccess][]string{
+		AccessWrite: {"--s3-addressing-style=virtual", "--s3-sse=aws:kms", "--s3-sse-kms-key-id=alias/backups"},
+		AccessRead:  {"--s3-addressing-style=virtual"},
 	} {
 		if got := Destination(d, "--to", access).Args[len(plain.Args):]; !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
@@ -38,7 +38,7 @@ func TestObjectStoreOptions(t *testing.T) {
 		},
 	} {
 		s.Proxy = proxy
-		if got := Destination(d, "--from", Reads).Env; !reflect.DeepEqual(got, want) {
+		if got := Destination(d, "--from", AccessRead).Env; !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	}

@@ -115,25 +115,25 @@ func TestGoldenSecure(t *testing.T) {
 	members := []MemberConfig{{Ordinal: 1, Peers: []int{0, 1}, TLSPeers: []int{0, 1}}}
 	midway := []MemberConfig{{Ordinal: 0, Peers: []int{0, 1}, TLSPeers: []int{1}}}
 	golden(t, "secure.yaml",
-		b.WithModes(required).StatefulSet(2), b.WithModes(required).Members(members),
-		b.WithModes(turning).Members(midway, v1alpha1.TLSModes{}, turning))
+		b.WithTLSModes(required).StatefulSet(2), b.WithTLSModes(required).ConfigMap(members),
+		b.WithTLSModes(turning).ConfigMap(midway, v1alpha1.TLSModes{}, turning))
 }
 
 // With keyspaces and required TLS, the members trust an admin CA, and backups present its certificate.
 func TestGoldenAdministrators(t *testing.T) {
 	c := secure()
 	c.Name, c.Spec.Keyspaces = "tenants", &v1alpha1.KeyspacesSpec{}
-	b := builder(t, c).WithModes(v1alpha1.TLSModes{Client: v1alpha1.TLSRequired, Peer: v1alpha1.TLSRequired})
+	b := builder(t, c).WithTLSModes(v1alpha1.TLSModes{Client: v1alpha1.TLSRequired, Peer: v1alpha1.TLSRequired})
 	backup := backupOf("tenants", "b", v1alpha1.BackupSettings{Destination: toBucket()})
-	golden(t, "administrators.yaml", b.Members([]MemberConfig{{Ordinal: 0, Peers: []int{0}, TLSPeers: []int{0}}}),
-		TakeJob(backup, c, "registry.test/metastore:1", UsersOfOperator, nil, Members{Endpoints: []string{"https://a:2379"}, AuthoritySecret: "tenants-tls", ClientSecret: "tenants-client-tls", Administrators: true}, 60))
+	golden(t, "administrators.yaml", b.ConfigMap([]MemberConfig{{Ordinal: 0, Peers: []int{0}, TLSPeers: []int{0}}}),
+		BackupJob(backup, c, "registry.test/metastore:1", OperatorAssignsUIDs, nil, MemberConnection{Endpoints: []string{"https://a:2379"}, CASecret: "tenants-tls", ClientSecret: "tenants-client-tls", UseAdminCert: true}, 60))
 }
 
-func TestModesAreReadBack(t *testing.T) {
+func TestTLSModesRoundTrip(t *testing.T) {
 	for _, client := range []v1alpha1.TLSMode{v1alpha1.TLSDisabled, v1alpha1.TLSPermissive, v1alpha1.TLSRequired} {
 		for _, peer := range []v1alpha1.TLSMode{v1alpha1.TLSDisabled, v1alpha1.TLSPermissive, v1alpha1.TLSRequired} {
 			modes := v1alpha1.TLSModes{Client: client, Peer: peer}
-			if got := Modes(builder(t, one()).WithModes(modes).StatefulSet(1).Spec.Template.Annotations); got != modes {
+			if got := TLSModesFromAnnotations(builder(t, one()).WithTLSModes(modes).StatefulSet(1).Spec.Template.Annotations); got != modes {
 				t.Errorf("%v reads back as %v", modes, got)
 			}
 		}
@@ -147,7 +147,7 @@ func builder(t *testing.T, c *v1alpha1.MetaStoreCluster) Builder {
 	if err != nil {
 		t.Fatalf("derive the tuning of %s: %v", c.Name, err)
 	}
-	return For(c, DefaultServerImage, derived).WithKeyspaceDomains(KeyspaceDomains(c, "cluster.local")).WithAdministrators(true)
+	return NewBuilder(c, DefaultServerImage, derived).WithKeyspaceDomains(KeyspaceDomains(c, "cluster.local")).WithAdminCA(true)
 }
 
 // objects renders everything that the builder builds, as one YAML stream.
@@ -157,7 +157,7 @@ func objects(t *testing.T, b Builder, replicas int, members []MemberConfig) []by
 	if b.cluster.Spec.NetworkPolicy != nil {
 		all = append(all, b.PeerPolicy())
 	}
-	return stream(t, append(all, b.Members(members), b.StatefulSet(replicas))...)
+	return stream(t, append(all, b.ConfigMap(members), b.StatefulSet(replicas))...)
 }
 
 func stream(t *testing.T, all ...any) []byte {

@@ -14,9 +14,9 @@ const DefaultServerImage = "metastore.io/metastore:0.2.0"
 // Image returns the image that members run. If spec.image has a tag or a digest, it is used unchanged.
 // Otherwise spec.version is the tag. Missing parts come from the operator's default image.
 func Image(spec *v1alpha1.MetaStoreClusterSpec, serverImage string) string {
-	repository, tag, pinned := split(serverImage)
+	repository, tag, pinned := splitImage(serverImage)
 	if spec.Image != "" {
-		own, ownTag, ownPinned := split(spec.Image)
+		own, ownTag, ownPinned := splitImage(spec.Image)
 		if ownPinned || ownTag != "" {
 			return spec.Image
 		}
@@ -36,14 +36,14 @@ func Image(spec *v1alpha1.MetaStoreClusterSpec, serverImage string) string {
 
 // ImageAtLeast returns image, retagged with the running version if its tag is an older version. A tag that is
 // not a semantic version is kept.
-func AtLeast(image, running string) string {
-	repository, tag, _ := split(image)
-	has, err := version.ParseSemantic(tag)
+func ImageAtLeast(image, running string) string {
+	repository, tag, _ := splitImage(image)
+	tagVersion, err := version.ParseSemantic(tag)
 	if err != nil {
 		return image
 	}
-	is, err := version.ParseSemantic(running)
-	if err != nil || has.AtLeast(is) {
+	runningVersion, err := version.ParseSemantic(running)
+	if err != nil || tagVersion.AtLeast(runningVersion) {
 		return image
 	}
 	if strings.HasPrefix(tag, "v") {
@@ -53,13 +53,13 @@ func AtLeast(image, running string) string {
 }
 
 // ImageTag returns the tag of an image, or "" if it has none.
-func Tag(image string) string {
-	_, tag, _ := split(image)
+func ImageTag(image string) string {
+	_, tag, _ := splitImage(image)
 	return tag
 }
 
 // splitImage parses an image reference. pinned is true if the reference has a digest.
-func split(reference string) (repository, tag string, pinned bool) {
+func splitImage(reference string) (repository, tag string, pinned bool) {
 	name, _, pinned := strings.Cut(reference, "@")
 	if colon := strings.LastIndexByte(name, ':'); colon > strings.LastIndexByte(name, '/') {
 		return name[:colon], name[colon+1:], pinned

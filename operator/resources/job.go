@@ -25,10 +25,10 @@ const (
 	scratchDir    = "/scratch"
 	scratchVolume = "scratch"
 	// exitInvalidArguments is the exit code for invalid arguments, which a retry cannot fix.
-	exitInvalid = int32(2)
+	exitInvalidArguments = int32(2)
 	// maxJobNameLength keeps the names of Jobs and their pods within the Kubernetes limits. Pods also carry
 	// the Job's name as a label value.
-	jobNameLength = 52
+	maxJobNameLength = 52
 	// probeSeconds is the period of a Job's probes, and probeFailures is their failure threshold.
 	probeSeconds, probeFailures = int32(60), int32(30)
 )
@@ -43,7 +43,7 @@ type Job struct {
 	Owner              metav1.OwnerReference
 	Image              string
 	PullPolicy         corev1.PullPolicy
-	Users              Users
+	UIDPolicy          UIDPolicy
 	// Pod is the user's overlay for the members' pods, or nil.
 	Pod *v1alpha1.PodTemplateOverlay
 	// Architectures are the node architectures that the pod may run on. An empty list allows any.
@@ -59,12 +59,12 @@ type Job struct {
 // JobName returns the name of an owner's Job for a purpose. A long name is truncated and gets a hash suffix.
 func JobName(owner, purpose string) string {
 	name := owner + "-" + purpose
-	if len(name) <= jobNameLength {
+	if len(name) <= maxJobNameLength {
 		return name
 	}
 	sum := sha256.Sum256([]byte(name))
 	// In an object name, a dash must not follow a dot.
-	return strings.TrimSuffix(name[:jobNameLength-9], ".") + "-" + hex.EncodeToString(sum[:4])
+	return strings.TrimSuffix(name[:maxJobNameLength-9], ".") + "-" + hex.EncodeToString(sum[:4])
 }
 
 // Object builds the Job. An evicted pod does not count as a failure, and a replacement pod starts only after
@@ -84,7 +84,7 @@ func (j Job) Object() *batchv1.Job {
 			PodReplacementPolicy:  &replacement,
 			PodFailurePolicy:      failurePolicy(),
 			Template: corev1.PodTemplateSpec{
-				ObjectMeta: metav1.ObjectMeta{Labels: merged(j.metadata().Labels, labels), Annotations: j.metadata().Annotations},
+				ObjectMeta: metav1.ObjectMeta{Labels: mergeMaps(j.metadata().Labels, labels), Annotations: j.metadata().Annotations},
 				Spec:       j.podSpec(),
 			},
 		},
@@ -95,7 +95,7 @@ func failurePolicy() *batchv1.PodFailurePolicy {
 	container := Container
 	return &batchv1.PodFailurePolicy{Rules: []batchv1.PodFailurePolicyRule{
 		{Action: batchv1.PodFailurePolicyActionFailJob, OnExitCodes: &batchv1.PodFailurePolicyOnExitCodesRequirement{
-			ContainerName: &container, Operator: batchv1.PodFailurePolicyOnExitCodesOpIn, Values: []int32{exitInvalid},
+			ContainerName: &container, Operator: batchv1.PodFailurePolicyOnExitCodesOpIn, Values: []int32{exitInvalidArguments},
 		}},
 		{Action: batchv1.PodFailurePolicyActionIgnore, OnPodConditions: []batchv1.PodFailurePolicyOnPodConditionsPattern{
 			{Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue},
@@ -116,9 +116,9 @@ func (j Job) podSpec() corev1.PodSpec {
 		user = *j.Pod.Spec
 	}
 	no, grace := false, terminationGraceSeconds
-	security := podSecurity(user.SecurityContext, j.Users)
-	if j.Parts.SharedClaim && security.SELinuxOptions == nil && j.Users == UsersOfOperator {
-		security.SELinuxOptions = sharedLabel()
+	security := podSecurity(user.SecurityContext, j.UIDPolicy)
+	if j.Parts.SharedPVC && security.SELinuxOptions == nil && j.UIDPolicy == OperatorAssignsUIDs {
+		security.SELinuxOptions = sharedSELinuxLabel()
 	}
 	scratch := corev1.Volume{Name: scratchVolume, VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}
 	return corev1.PodSpec{
@@ -131,7 +131,7 @@ func (j Job) podSpec() corev1.PodSpec {
 		EnableServiceLinks:            &no,
 		NodeSelector:                  user.NodeSelector,
 		Tolerations:                   user.Tolerations,
-		Affinity:                      onArchitectures(j.Architectures, user, nil),
+		Affinity:                      requireArchitectures(j.Architectures, user, nil),
 		PriorityClassName:             user.PriorityClassName,
 		ServiceAccountName:            cmp.Or(j.Parts.ServiceAccount, user.ServiceAccountName),
 		ImagePullSecrets:              user.ImagePullSecrets,

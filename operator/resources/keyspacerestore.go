@@ -9,8 +9,8 @@ import (
 
 // The keys of a keyspace's Secret that Jobs read.
 const (
-	KeyspaceKeyEndpoint    = "endpoint"
-	KeyspaceKeyAuthorities = "ca.crt"
+	KeyspaceKeyEndpoint = "endpoint"
+	KeyspaceKeyCABundle = "ca.crt"
 
 	keyspaceEndpointEnv = "KEYSPACE"
 )
@@ -34,14 +34,14 @@ func (b RestoreJobs) Load(name string, s Source, secret *corev1.Secret) *batchv1
 	if s.Keyspace != "" {
 		parts.Args = append(parts.Args, "--keyspace="+s.Keyspace)
 	}
-	return b.light(b.job(name, []string{"load", s.nameArg()}, parts.And(opens(secret))))
+	return b.withReducedRequests(b.job(name, []string{"load", s.nameArg()}, parts.Merge(keyspaceConnection(secret))))
 }
 
 // keyspaceConnection returns the settings with which a container connects to a keyspace.
-func opens(secret *corev1.Secret) JobParts {
-	m := Members{Endpoints: []string{"$(" + keyspaceEndpointEnv + ")"}}
+func keyspaceConnection(secret *corev1.Secret) JobParts {
+	m := MemberConnection{Endpoints: []string{"$(" + keyspaceEndpointEnv + ")"}}
 	if len(secret.Data[corev1.TLSCertKey]) > 0 { // client TLS is enabled
-		m.AuthoritySecret, m.AuthorityKey, m.ClientSecret = secret.Name, KeyspaceKeyAuthorities, secret.Name
+		m.CASecret, m.CAKey, m.ClientSecret = secret.Name, KeyspaceKeyCABundle, secret.Name
 	}
-	return m.Parts("").And(JobParts{Env: []corev1.EnvVar{secretEnv(keyspaceEndpointEnv, secret.Name, KeyspaceKeyEndpoint, false)}})
+	return m.Parts("").Merge(JobParts{Env: []corev1.EnvVar{secretEnv(keyspaceEndpointEnv, secret.Name, KeyspaceKeyEndpoint, false)}})
 }

@@ -19,7 +19,7 @@ const AnnotationKeyspaces = "metastore.io/keyspaces"
 func KeyspacesServiceName(cluster string) string { return cluster + "-keyspaces" }
 
 const (
-	longestKeyspaceName = 63
+	maxKeyspaceNameLength = 63
 	// hashLength is the number of base32 characters at the end of a keyspace's name. 80 bits make it
 	// infeasible to find an object name that maps to another tenant's keyspace.
 	hashLength = 16
@@ -30,9 +30,9 @@ const (
 func KeyspaceName(namespace, name string) string {
 	sum := sha256.Sum256([]byte(namespace + "/" + name))
 	hash := strings.ToLower(base32.StdEncoding.EncodeToString(sum[:]))[:hashLength]
-	begin := strings.ReplaceAll(namespace+"-"+name, ".", "-")
-	begin = begin[:min(len(begin), longestKeyspaceName-hashLength-1)]
-	return strings.TrimRight(begin, "-") + "-" + hash
+	prefix := strings.ReplaceAll(namespace+"-"+name, ".", "-")
+	prefix = prefix[:min(len(prefix), maxKeyspaceNameLength-hashLength-1)]
+	return strings.TrimRight(prefix, "-") + "-" + hash
 }
 
 // KeyspaceHost returns the in-cluster DNS name of a keyspace.
@@ -49,9 +49,9 @@ func KeyspaceDomains(c *v1alpha1.MetaStoreCluster, domain string) []string {
 	name := KeyspacesServiceName(c.Name)
 	service := name + "." + c.Namespace
 	out := []string{service + ".svc", service + ".svc." + domain, service, name} // all of these resolve from a pod
-	for _, further := range c.Spec.Keyspaces.Domains {
-		if !slices.Contains(out, further) && !hasMembers(c, further, domain) {
-			out = append(out, further)
+	for _, extraDomain := range c.Spec.Keyspaces.Domains {
+		if !slices.Contains(out, extraDomain) && !containsMemberNames(c, extraDomain, domain) {
+			out = append(out, extraDomain)
 		}
 	}
 	return out
@@ -63,17 +63,17 @@ func UnusableDomains(c *v1alpha1.MetaStoreCluster, domain string) (out []string)
 	if c.Spec.Keyspaces == nil {
 		return nil
 	}
-	for _, further := range c.Spec.Keyspaces.Domains {
-		if hasMembers(c, further, domain) {
-			out = append(out, further)
+	for _, extraDomain := range c.Spec.Keyspaces.Domains {
+		if containsMemberNames(c, extraDomain, domain) {
+			out = append(out, extraDomain)
 		}
 	}
 	return out
 }
 
 // containsMemberNames reports whether any DNS name of the cluster or its members is inside extraDomain.
-func hasMembers(c *v1alpha1.MetaStoreCluster, further, domain string) bool {
-	return slices.ContainsFunc(memberNames(c, EndClient, domain), func(name string) bool { return strings.HasSuffix(name, "."+further) })
+func containsMemberNames(c *v1alpha1.MetaStoreCluster, extraDomain, domain string) bool {
+	return slices.ContainsFunc(memberNames(c, RoleClient, domain), func(name string) bool { return strings.HasSuffix(name, "."+extraDomain) })
 }
 
 // LacksKeyspaces reports whether a server version predates keyspaces. Such a server refuses to start with

@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-func TestKeyspaceNamesNeverMeet(t *testing.T) {
+func TestKeyspaceNamesDoNotCollide(t *testing.T) {
 	long := strings.Repeat("x", 63)
 	valid := regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 	seen := map[string]string{}
@@ -34,7 +34,7 @@ func TestKeyspaceNamesNeverMeet(t *testing.T) {
 
 func TestKeyspaceDomains(t *testing.T) {
 	c := &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Name: "store", Namespace: "apps"}}
-	names := resources.ServerNames(c, resources.EndClient, "kube.test")
+	names := resources.ServerNames(c, resources.RoleClient, "kube.test")
 	if got := resources.KeyspaceDomains(c, "kube.test"); len(got) > 0 {
 		t.Errorf("without spec.keyspaces, the domains are %v", got)
 	}
@@ -52,10 +52,10 @@ func TestKeyspaceDomains(t *testing.T) {
 	for _, domain := range want {
 		names = append(names, "*."+domain)
 	}
-	if got := resources.ServerNames(c, resources.EndClient, "kube.test"); !slices.Equal(got, names) {
+	if got := resources.ServerNames(c, resources.RoleClient, "kube.test"); !slices.Equal(got, names) {
 		t.Errorf("the certificate for clients names %v, want %v", got, names)
 	}
-	for _, name := range resources.ServerNames(c, resources.EndPeer, "kube.test") {
+	for _, name := range resources.ServerNames(c, resources.RolePeer, "kube.test") {
 		if strings.Contains(name, "keyspaces") {
 			t.Errorf("the certificate for members names %s", name)
 		}

@@ -42,9 +42,9 @@ func (b Builder) KeyspaceSlices(existing []discoveryv1.EndpointSlice, keyspaces,
 			family = discoveryv1.AddressTypeIPv6
 		}
 		prefix := KeyspacesServiceName(b.cluster.Name) + "-" + strings.ToLower(string(family)) + "-"
-		shares := share(keyspacesIn(existing, prefix), keyspaces)
-		for _, i := range slices.Sorted(maps.Keys(shares)) {
-			out = append(out, b.keyspaceSlice(prefix+strconv.Itoa(i), family, shares[i], address))
+		assigned := assignToSlices(keyspacesBySlice(existing, prefix), keyspaces)
+		for _, i := range slices.Sorted(maps.Keys(assigned)) {
+			out = append(out, b.keyspaceSlice(prefix+strconv.Itoa(i), family, assigned[i], address))
 		}
 	}
 	return out
@@ -81,7 +81,7 @@ func KeyspaceSliceLabels(c *v1alpha1.MetaStoreCluster) map[string]string {
 
 // keyspacesBySlice returns the keyspaces in the slices whose names start with prefix, keyed by the number
 // that follows it.
-func keyspacesIn(existing []discoveryv1.EndpointSlice, prefix string) map[int][]string {
+func keyspacesBySlice(existing []discoveryv1.EndpointSlice, prefix string) map[int][]string {
 	out := map[int][]string{}
 	for i := range existing {
 		number, ours := strings.CutPrefix(existing[i].Name, prefix)
@@ -100,22 +100,22 @@ func keyspacesIn(existing []discoveryv1.EndpointSlice, prefix string) map[int][]
 
 // assignToSlices distributes keyspaces over numbered slices. Each keyspace stays in its current slice, and
 // new ones go to the first slices that are not full.
-func share(have map[int][]string, keyspaces []string) map[int][]string {
-	left := map[string]bool{}
+func assignToSlices(current map[int][]string, keyspaces []string) map[int][]string {
+	unassigned := map[string]bool{}
 	for _, k := range keyspaces {
-		left[k] = true
+		unassigned[k] = true
 	}
 	out := map[int][]string{}
-	for _, i := range slices.Sorted(maps.Keys(have)) {
-		for _, k := range have[i] {
-			if left[k] && len(out[i]) < keyspacesPerSlice {
+	for _, i := range slices.Sorted(maps.Keys(current)) {
+		for _, k := range current[i] {
+			if unassigned[k] && len(out[i]) < keyspacesPerSlice {
 				out[i] = append(out[i], k)
-				delete(left, k)
+				delete(unassigned, k)
 			}
 		}
 	}
 	i := 0
-	for _, k := range slices.Sorted(maps.Keys(left)) {
+	for _, k := range slices.Sorted(maps.Keys(unassigned)) {
 		for len(out[i]) >= keyspacesPerSlice {
 			i++
 		}

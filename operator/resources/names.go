@@ -12,7 +12,7 @@ import (
 const DataVolume = "data"
 
 // StatefulSetName returns the name of the members' StatefulSet.
-func SetName(cluster string) string { return cluster }
+func StatefulSetName(cluster string) string { return cluster }
 
 // ClientServiceName returns the name of the Service that clients use.
 func ClientServiceName(cluster string) string { return cluster }
@@ -24,7 +24,7 @@ func PeerServiceName(cluster string) string { return cluster + "-peers" }
 func PeerPolicyName(cluster string) string { return cluster + "-peers" }
 
 // ConfigMapName returns the name of the ConfigMap with the members' configuration files.
-func MembersName(cluster string) string { return cluster + "-members" }
+func ConfigMapName(cluster string) string { return cluster + "-members" }
 
 // CertificatesName returns the name of the Secret with the members' certificates.
 func CertificatesName(cluster string) string { return cluster + "-tls" }
@@ -37,24 +37,24 @@ func ClientSecretName(cluster string) string { return cluster + "-client-tls" }
 // example, the client Secret of "store" and the member Secret of "store-client" are both named
 // "store-client-tls", so the one created later is named "store.client-tls" or "store-client.tls". Cluster
 // names contain no dots, so fallback names never collide.
-func SecondSecretName(cluster, name string) string {
+func FallbackSecretName(cluster, name string) string {
 	return cluster + "." + strings.TrimPrefix(name, cluster+"-")
 }
 
 // CASecretName returns the name of the Secret with the keys of the operator-managed CAs.
-func AuthorityName(cluster string) string { return cluster + "-ca" }
+func CASecretName(cluster string) string { return cluster + "-ca" }
 
 // CredentialsName returns the name of the Secret with the operator's copy of the root password.
 func CredentialsName(cluster string) string { return cluster + "-auth" }
 
 // PDBName returns the name of the PodDisruptionBudget.
-func BudgetName(cluster string) string { return cluster }
+func PDBName(cluster string) string { return cluster }
 
 // PodName returns the name of the pod at an ordinal, which is also the member's name.
 func PodName(cluster string, ordinal int) string { return cluster + "-" + strconv.Itoa(ordinal) }
 
 // PVCName returns the name of the PVC of the member at an ordinal.
-func ClaimName(cluster string, ordinal int) string {
+func PVCName(cluster string, ordinal int) string {
 	return DataVolume + "-" + PodName(cluster, ordinal)
 }
 

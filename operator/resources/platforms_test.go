@@ -17,19 +17,19 @@ import (
 
 // allPodSpecs returns every kind of pod that the operator creates for a cluster, by name. seed is the
 // security context of a running member.
-func podsOf(t *testing.T, c *v1alpha1.MetaStoreCluster, users Users, seed *corev1.PodSecurityContext) map[string]corev1.PodSpec {
+func allPodSpecs(t *testing.T, c *v1alpha1.MetaStoreCluster, uidPolicy UIDPolicy, seed *corev1.PodSecurityContext) map[string]corev1.PodSpec {
 	t.Helper()
-	b := builder(t, c).WithUsers(users)
+	b := builder(t, c).WithUIDPolicy(uidPolicy)
 	jobs := RestoreJobs{Builder: b, Restore: &v1alpha1.MetaStoreRestore{}}
 	out := map[string]corev1.PodSpec{"member": b.StatefulSet(3).Spec.Template.Spec}
 	for place, to := range map[string]v1alpha1.BackupDestination{"volume": toVolume(), "bucket": toBucket()} {
 		from := Source{Destination: to, Name: "x"}
 		backup := backupOf(c.Name, "b", v1alpha1.BackupSettings{Destination: to})
-		out["take to "+place] = TakeJob(backup, c, "image", users, nil, Members{}, 60).Spec.Template.Spec
-		out["delete in "+place] = DeleteJob(backup, c, "image", users, nil, false).Spec.Template.Spec
-		out["archiver to "+place] = archiverOf(c, to, users).Deployment().Spec.Template.Spec
+		out["take to "+place] = BackupJob(backup, c, "image", uidPolicy, nil, MemberConnection{}, 60).Spec.Template.Spec
+		out["delete in "+place] = DeleteJob(backup, c, "image", uidPolicy, nil, false).Spec.Template.Spec
+		out["archiver to "+place] = archiverOf(c, to, uidPolicy).Deployment().Spec.Template.Spec
 		out["verify in "+place] = jobs.Verify("verify", from).Spec.Template.Spec
-		out["fill from "+place] = jobs.Fill("fill", from, Filling{}).Spec.Template.Spec
+		out["fill from "+place] = jobs.RestoreVolume("fill", from, RestoreOptions{}).Spec.Template.Spec
 	}
 	out["undo"] = jobs.Undo("undo").Spec.Template.Spec
 	out["finish"] = jobs.Finish("finish", seed).Spec.Template.Spec
@@ -44,7 +44,7 @@ func openShift() *corev1.PodSecurityContext {
 
 // openShiftViolation returns the rule of the restricted-v2 security context constraint that a pod violates,
 // or "".
-func refusedByOpenShift(p corev1.PodSpec) string {
+func openShiftViolation(p corev1.PodSpec) string {
 	s, namespace := p.SecurityContext, openShift()
 	kinds := 0
 	for _, v := range p.Volumes {
@@ -74,20 +74,20 @@ func refusedByOpenShift(p corev1.PodSpec) string {
 
 func TestOpenShiftAdmitsEveryPod(t *testing.T) {
 	for _, c := range []*v1alpha1.MetaStoreCluster{one(), memory(), secure()} {
-		for name, pod := range podsOf(t, c, UsersOfNamespace, openShift()) {
-			if rule := refusedByOpenShift(pod); rule != "" {
+		for name, pod := range allPodSpecs(t, c, PlatformAssignsUIDs, openShift()) {
+			if rule := openShiftViolation(pod); rule != "" {
 				t.Errorf("%s of %s breaks the rule for: %s", name, c.Name, rule)
 			}
 		}
 	}
-	if refusedByOpenShift(builder(t, one()).StatefulSet(1).Spec.Template.Spec) == "" {
+	if openShiftViolation(builder(t, one()).StatefulSet(1).Spec.Template.Spec) == "" {
 		t.Error("the rules admit any user")
 	}
 }
 
 // OpenShift may have admitted a cluster with the operator's IDs under another constraint, or with IDs from
 // its spec.
-func TestRunningMembersKeepTheirUsers(t *testing.T) {
+func TestRunningMembersKeepTheirUIDs(t *testing.T) {
 	named := one()
 	named.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{Spec: &v1alpha1.PodSpecOverlay{
 		SecurityContext: &v1alpha1.PodSecurityOverlay{RunAsUser: ptr[int64](1000650000), FSGroup: ptr[int64](1000650000)},
@@ -97,12 +97,12 @@ func TestRunningMembersKeepTheirUsers(t *testing.T) {
 		admitted := before.Spec.DeepCopy().SecurityContext
 		admitted.SELinuxOptions = openShift().SELinuxOptions
 		running := &corev1.Pod{Spec: corev1.PodSpec{SecurityContext: admitted}}
-		if got := builder(t, c).WithUsers(UsersOfNamespace, running).StatefulSet(1).Spec.Template; !sameUsers(before.Spec.SecurityContext, got.Spec.SecurityContext) {
+		if got := builder(t, c).WithUIDPolicy(PlatformAssignsUIDs, running).StatefulSet(1).Spec.Template; !sameIDs(before.Spec.SecurityContext, got.Spec.SecurityContext) {
 			t.Errorf("the member had %+v, and restarts with %+v", before.Spec.SecurityContext, got.Spec.SecurityContext)
 		}
 	}
 	assigned := &corev1.Pod{Spec: corev1.PodSpec{SecurityContext: openShift()}}
-	if got := builder(t, one()).WithUsers(UsersOfNamespace, assigned).StatefulSet(1).Spec.Template; got.Spec.SecurityContext.RunAsUser != nil {
+	if got := builder(t, one()).WithUIDPolicy(PlatformAssignsUIDs, assigned).StatefulSet(1).Spec.Template; got.Spec.SecurityContext.RunAsUser != nil {
 		t.Errorf("the member has a user of its namespace, and restarts with %d", *got.Spec.SecurityContext.RunAsUser)
 	}
 }
@@ -114,7 +114,7 @@ func TestAKSAutomaticAdmitsEveryObject(t *testing.T) {
 	if maps.Equal(clients.Selector, peers.Selector) {
 		t.Errorf("both Services select %v at port %d", peers.Selector, ClientPort)
 	}
-	for name, pod := range podsOf(t, memory(), UsersOfOperator, nil) {
+	for name, pod := range allPodSpecs(t, memory(), OperatorAssignsUIDs, nil) {
 		for _, c := range pod.Containers {
 			if c.LivenessProbe == nil || c.ReadinessProbe == nil {
 				t.Errorf("%s has no probes", name)
@@ -145,15 +145,15 @@ func TestServicesSelectMembersOfOlderOperators(t *testing.T) {
 
 // On EKS, a service account can have an IAM role. Its pods then get temporary credentials, which a key from a
 // Secret would override.
-func TestABucketCanBeOpenedByARole(t *testing.T) {
+func TestBucketAccessWithIAMRole(t *testing.T) {
 	to := toBucket()
 	to.ObjectStore.CredentialsSecretRef, to.ObjectStore.ServiceAccountName = nil, "backups"
 	c := full() // whose members have a service account of their own
 	backup := backupOf(c.Name, "b", v1alpha1.BackupSettings{Destination: to})
 	jobs := RestoreJobs{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{}}
 	for _, j := range []*batchv1.Job{
-		TakeJob(backup, c, "image", UsersOfOperator, nil, Members{}, 60), DeleteJob(backup, c, "image", UsersOfOperator, nil, false),
-		jobs.Verify("verify", Source{Destination: to}), jobs.Fill("fill", Source{Destination: to}, Filling{}),
+		BackupJob(backup, c, "image", OperatorAssignsUIDs, nil, MemberConnection{}, 60), DeleteJob(backup, c, "image", OperatorAssignsUIDs, nil, false),
+		jobs.Verify("verify", Source{Destination: to}), jobs.RestoreVolume("fill", Source{Destination: to}, RestoreOptions{}),
 	} {
 		pod := j.Spec.Template.Spec
 		if pod.ServiceAccountName != "backups" {
@@ -167,13 +167,13 @@ func TestABucketCanBeOpenedByARole(t *testing.T) {
 
 // With SELinux, each starting pod relabels its volumes, so Jobs that use a PVC concurrently need the same
 // label. Read-only volumes are not relabeled, and would stay unreadable.
-func TestJobsShareAClaimWithSELinux(t *testing.T) {
-	for name, pod := range podsOf(t, one(), UsersOfOperator, nil) {
+func TestJobsShareAPVCWithSELinux(t *testing.T) {
+	for name, pod := range allPodSpecs(t, one(), OperatorAssignsUIDs, nil) {
 		for _, v := range pod.Volumes {
 			if v.Name != backupVolume {
 				continue
 			}
-			if label := pod.SecurityContext.SELinuxOptions; label == nil || *label != *sharedLabel() {
+			if label := pod.SecurityContext.SELinuxOptions; label == nil || *label != *sharedSELinuxLabel() {
 				t.Errorf("%s has the label %+v, and others lose the claim", name, label)
 			}
 			if v.PersistentVolumeClaim.ReadOnly {
@@ -181,7 +181,7 @@ func TestJobsShareAClaimWithSELinux(t *testing.T) {
 			}
 		}
 	}
-	if own := podsOf(t, full(), UsersOfOperator, nil)["take to volume"].SecurityContext.SELinuxOptions; own.Level != "s0:c1,c2" {
+	if own := allPodSpecs(t, full(), OperatorAssignsUIDs, nil)["take to volume"].SecurityContext.SELinuxOptions; own.Level != "s0:c1,c2" {
 		t.Errorf("the spec's label is replaced by %+v", own)
 	}
 	from := Source{Destination: toVolume(), ReadOnly: true}

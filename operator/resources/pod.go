@@ -11,14 +11,14 @@ import (
 
 const (
 	// nonRootID is the default user and group ID of members, unless the spec or the platform assigns others.
-	nonRoot = int64(65532)
+	nonRootID = int64(65532)
 	// terminationGraceSeconds is enough to transfer leadership and flush.
 	terminationGraceSeconds = int64(30)
 	// startupTimeoutSeconds is how long a member may take to replay its WAL before it is considered hung.
-	startSeconds = 600
+	startupTimeoutSeconds = 600
 	// preStopSleepSeconds is how long a member keeps serving after its pod starts terminating. By then,
 	// Services no longer route new connections to it.
-	leaveSeconds = 2
+	preStopSleepSeconds = 2
 
 	settingsVolume = "members"
 )
@@ -48,13 +48,13 @@ func (b Builder) podSpec(replicas int) corev1.PodSpec {
 		Containers:                    []corev1.Container{b.container()},
 		Volumes:                       b.volumes(),
 		TerminationGracePeriodSeconds: &grace,
-		SecurityContext:               podSecurity(user.SecurityContext, b.users),
+		SecurityContext:               podSecurity(user.SecurityContext, b.uidPolicy),
 		AutomountServiceAccountToken:  &no,
 		// A Service named etcd would otherwise inject ETCD_* variables, which the server reads.
 		EnableServiceLinks:        &no,
 		NodeSelector:              user.NodeSelector,
 		Tolerations:               user.Tolerations,
-		Affinity:                  onArchitectures(b.architectures, user, b.affinity(user.Affinity)),
+		Affinity:                  requireArchitectures(b.architectures, user, b.affinity(user.Affinity)),
 		TopologySpreadConstraints: b.spread(user.TopologySpreadConstraints, replicas),
 		PriorityClassName:         user.PriorityClassName,
 		ServiceAccountName:        user.ServiceAccountName,
@@ -63,9 +63,9 @@ func (b Builder) podSpec(replicas int) corev1.PodSpec {
 }
 
 func (b Builder) container() corev1.Container {
-	patience := v1alpha1.ProbesOverlay{}
+	probes := v1alpha1.ProbesOverlay{}
 	if t := b.cluster.Spec.PodTemplate; t != nil && t.Probes != nil {
-		patience = *t.Probes
+		probes = *t.Probes
 	}
 	c := corev1.Container{
 		Name:            Container,
@@ -77,13 +77,13 @@ func (b Builder) container() corev1.Container {
 		VolumeMounts:    b.mounts(),
 		SecurityContext: containerSecurity(),
 		Lifecycle: &corev1.Lifecycle{PreStop: &corev1.LifecycleHandler{
-			Sleep: &corev1.SleepAction{Seconds: leaveSeconds},
+			Sleep: &corev1.SleepAction{Seconds: preStopSleepSeconds},
 		}},
 		// /livez checks only the local member. A member that has lost quorum is unready, but a restart would
 		// not restore the quorum.
-		StartupProbe:   b.probe("/livez", 1, 5, startSeconds, patience.Startup),
-		LivenessProbe:  b.probe("/livez", 10, 5, 6, patience.Liveness),
-		ReadinessProbe: b.probe("/readyz", 2, 3, 3, patience.Readiness),
+		StartupProbe:   b.probe("/livez", 1, 5, startupTimeoutSeconds, probes.Startup),
+		LivenessProbe:  b.probe("/livez", 10, 5, 6, probes.Liveness),
+		ReadinessProbe: b.probe("/readyz", 2, 3, 3, probes.Readiness),
 	}
 	if r := b.cluster.Spec.Resources; r != nil {
 		c.Resources = corev1.ResourceRequirements{Requests: r.Requests, Limits: r.Limits}
@@ -104,17 +104,17 @@ func (b Builder) environment() []corev1.EnvVar {
 
 // configVolume mounts the configuration files of all members, so that all pods have the same spec, and a
 // membership change does not alter it.
-func (b Builder) settingsSource() corev1.Volume {
+func (b Builder) configVolume() corev1.Volume {
 	return corev1.Volume{Name: settingsVolume, VolumeSource: corev1.VolumeSource{
-		ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: MembersName(b.cluster.Name)}},
+		ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: ConfigMapName(b.cluster.Name)}},
 	}}
 }
 
 func (b Builder) probe(path string, periodSeconds, timeoutSeconds, failures int32, user *v1alpha1.ProbeTiming) *corev1.Probe {
 	if user != nil {
-		set(&periodSeconds, user.PeriodSeconds)
-		set(&timeoutSeconds, user.TimeoutSeconds)
-		set(&failures, user.FailureThreshold)
+		overrideInt32(&periodSeconds, user.PeriodSeconds)
+		overrideInt32(&timeoutSeconds, user.TimeoutSeconds)
+		overrideInt32(&failures, user.FailureThreshold)
 	}
 	return &corev1.Probe{
 		ProbeHandler: corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{
@@ -124,35 +124,35 @@ func (b Builder) probe(path string, periodSeconds, timeoutSeconds, failures int3
 	}
 }
 
-func podSecurity(user *v1alpha1.PodSecurityOverlay, users Users) *corev1.PodSecurityContext {
-	yes, runAsUser, runAsGroup, fsGroup := true, nonRoot, nonRoot, nonRoot
+func podSecurity(user *v1alpha1.PodSecurityOverlay, uidPolicy UIDPolicy) *corev1.PodSecurityContext {
+	yes, runAsUser, runAsGroup, fsGroup := true, nonRootID, nonRootID, nonRootID
 	// Changing the ownership of all files on every start would delay a member with a large volume by minutes.
 	change := corev1.FSGroupChangeOnRootMismatch
 	out := &corev1.PodSecurityContext{
 		RunAsNonRoot: &yes, FSGroupChangePolicy: &change,
 		SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
 	}
-	if users == UsersOfOperator {
+	if uidPolicy == OperatorAssignsUIDs {
 		out.RunAsUser, out.RunAsGroup, out.FSGroup = &runAsUser, &runAsGroup, &fsGroup
 	}
 	if user == nil {
 		return out
 	}
-	replace(&out.RunAsUser, user.RunAsUser)
-	replace(&out.RunAsGroup, user.RunAsGroup)
-	replace(&out.FSGroup, user.FSGroup)
-	replace(&out.FSGroupChangePolicy, user.FSGroupChangePolicy)
+	overridePointer(&out.RunAsUser, user.RunAsUser)
+	overridePointer(&out.RunAsGroup, user.RunAsGroup)
+	overridePointer(&out.FSGroup, user.FSGroup)
+	overridePointer(&out.FSGroupChangePolicy, user.FSGroupChangePolicy)
 	out.SELinuxOptions = user.SELinuxOptions
 	return out
 }
 
-func set(to *int32, with *int32) {
+func overrideInt32(to *int32, with *int32) {
 	if with != nil {
 		*to = *with
 	}
 }
 
-func replace[T any](to **T, with *T) {
+func overridePointer[T any](to **T, with *T) {
 	if with != nil {
 		*to = with
 	}

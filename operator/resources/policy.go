@@ -8,7 +8,7 @@ import (
 )
 
 // maxPort is the highest TCP or UDP port number.
-const lastPort = 65535
+const maxPort = 65535
 
 // PeerPolicy builds the NetworkPolicy for a cluster with spec.networkPolicy. It allows only the cluster's own
 // members to reach the peer port. Without peer TLS, anyone who can reach that port can impersonate a member,
@@ -38,8 +38,8 @@ func (b Builder) PeerPolicy() *networkingv1.NetworkPolicy {
 						portRange(corev1.ProtocolTCP, ClientPort, ClientPort),
 						portRange(corev1.ProtocolTCP, HealthPort, HealthPort),
 						portRange(corev1.ProtocolTCP, 1, ClientPort-1),
-						portRange(corev1.ProtocolTCP, HealthPort+1, lastPort),
-						portRange(corev1.ProtocolUDP, 1, lastPort),
+						portRange(corev1.ProtocolTCP, HealthPort+1, maxPort),
+						portRange(corev1.ProtocolUDP, 1, maxPort),
 					},
 				},
 			},

@@ -31,7 +31,7 @@ func TestOnlyMembersReachThePeerPort(t *testing.T) {
 		{stranger, corev1.ProtocolTCP, 1, true, true},
 		{stranger, corev1.ProtocolTCP, ClientPort - 1, false, true},
 		{stranger, corev1.ProtocolTCP, sidecar, false, true},
-		{stranger, corev1.ProtocolTCP, lastPort, false, true},
+		{stranger, corev1.ProtocolTCP, maxPort, false, true},
 		{stranger, corev1.ProtocolUDP, sidecar, false, true},
 	} {
 		p := builder(t, memory()).PeerPolicy()
@@ -40,7 +40,7 @@ func TestOnlyMembersReachThePeerPort(t *testing.T) {
 			if ranges {
 				want = tc.ranges
 			}
-			if got := admits(p, tc.from, tc.protocol, tc.port, ranges); got != want {
+			if got := allows(p, tc.from, tc.protocol, tc.port, ranges); got != want {
 				t.Errorf("%v to %s port %d, with ranges %v: let in %v, want %v", tc.from, tc.protocol, tc.port, ranges, got, want)
 			}
 		}
@@ -51,17 +51,17 @@ func TestClientsFromReachAllOtherPorts(t *testing.T) {
 	p := builder(t, full()).PeerPolicy()
 	named, stranger := map[string]string{"app": "web"}, map[string]string{"app": "other"}
 	for _, port := range []int32{ClientPort, HealthPort, 9100} {
-		if !admits(p, named, corev1.ProtocolTCP, port, true) || admits(p, stranger, corev1.ProtocolTCP, port, true) {
+		if !allows(p, named, corev1.ProtocolTCP, port, true) || allows(p, stranger, corev1.ProtocolTCP, port, true) {
 			t.Errorf("port %d is not open to those of clientsFrom alone", port)
 		}
 	}
-	if admits(p, named, corev1.ProtocolTCP, PeerPort, true) || !admits(p, SelectorLabels("full"), corev1.ProtocolTCP, PeerPort, true) {
+	if allows(p, named, corev1.ProtocolTCP, PeerPort, true) || !allows(p, SelectorLabels("full"), corev1.ProtocolTCP, PeerPort, true) {
 		t.Errorf("port %d is not open to members alone", PeerPort)
 	}
 }
 
 // allows reports whether a policy lets a pod in the same namespace reach a port of a member.
-func admits(p *networkingv1.NetworkPolicy, from map[string]string, protocol corev1.Protocol, port int32, ranges bool) bool {
+func allows(p *networkingv1.NetworkPolicy, from map[string]string, protocol corev1.Protocol, port int32, ranges bool) bool {
 	return slices.ContainsFunc(p.Spec.Ingress, func(r networkingv1.NetworkPolicyIngressRule) bool {
 		known := len(r.From) == 0 || slices.ContainsFunc(r.From, func(peer networkingv1.NetworkPolicyPeer) bool {
 			return labels.SelectorFromSet(peer.PodSelector.MatchLabels).Matches(labels.Set(from))

@@ -38,9 +38,9 @@ const (
 	// excluding the membership. A change creates a new template revision, and so triggers a rolling restart.
 	AnnotationConfigHash = "metastore.io/config-hash"
 	// AnnotationTLSModes holds the TLS modes of a pod template. It is absent without TLS.
-	AnnotationModes = "metastore.io/tls-modes"
+	AnnotationTLSModes = "metastore.io/tls-modes"
 	// AnnotationAdminCA marks a pod whose server was started with the admin CA.
-	AnnotationAdministrators = "metastore.io/administrators"
+	AnnotationAdminCA = "metastore.io/administrators"
 
 	// AnnotationToken holds, on a PVC, the cluster token that the data on it is marked with. A cluster's
 	// initial token is its UID. Unlike the UID, the token outlives the MetaStoreCluster.
@@ -66,28 +66,28 @@ type Builder struct {
 	token string
 	// certificates is the name of the Secret that members mount.
 	certificates string
-	users        Users
+	uidPolicy    UIDPolicy
 	// keyspaceDomains are the keyspace domains that members are configured with.
 	keyspaceDomains []string
 	// hasAdminCA is true if the certificates Secret contains the admin CA.
-	administrators bool
+	hasAdminCA bool
 	// architectures are the node architectures that pods may run on. An empty list allows any.
 	architectures []string
 }
 
 // NewBuilder returns the builder for a cluster. serverImage is used if the spec names no image. tuning must
 // be the result of tuning.Derive for the same spec.
-func For(cluster *v1alpha1.MetaStoreCluster, serverImage string, tuning v1alpha1.EffectiveTuning) Builder {
+func NewBuilder(cluster *v1alpha1.MetaStoreCluster, serverImage string, tuning v1alpha1.EffectiveTuning) Builder {
 	return Builder{
-		cluster: cluster.DeepCopy(), image: Image(&cluster.Spec, serverImage), tuning: tuning, modes: spelled(v1alpha1.TLSModes{}),
+		cluster: cluster.DeepCopy(), image: Image(&cluster.Spec, serverImage), tuning: tuning, modes: withDefaultModes(v1alpha1.TLSModes{}),
 		token: string(cluster.UID), certificates: CertificatesName(cluster.Name),
 	}
 }
 
 // WithTLSModes returns a builder whose pods use these TLS modes. During a migration, they differ from the
 // desired modes in the spec.
-func (b Builder) WithModes(modes v1alpha1.TLSModes) Builder {
-	b.modes = spelled(modes)
+func (b Builder) WithTLSModes(modes v1alpha1.TLSModes) Builder {
+	b.modes = withDefaultModes(modes)
 	return b
 }
 
@@ -113,8 +113,8 @@ func (b Builder) WithKeyspaceDomains(domains []string) Builder {
 
 // WithAdminCA returns a builder whose members may use the admin CA. A server does not start if a configured
 // file is missing, so the mounted Secret must already contain the files.
-func (b Builder) WithAdministrators(mounted bool) Builder {
-	b.administrators = mounted
+func (b Builder) WithAdminCA(mounted bool) Builder {
+	b.hasAdminCA = mounted
 	return b
 }
 
@@ -126,7 +126,7 @@ func SelectorLabels(cluster string) map[string]string {
 
 // InstanceLabels returns the labels that select everything that the operator creates for a cluster or
 // keyspace, including Jobs and archivers.
-func AllLabels(name string) map[string]string {
+func InstanceLabels(name string) map[string]string {
 	return map[string]string{labelName: "metastore", labelInstance: name}
 }
 
@@ -150,7 +150,7 @@ func (b Builder) meta(name string) metav1.ObjectMeta {
 }
 
 // mergeMaps merges two maps. On a conflict, the operator's own value wins.
-func merged(user, own map[string]string) map[string]string {
+func mergeMaps(user, own map[string]string) map[string]string {
 	out := map[string]string{}
 	maps.Copy(out, user)
 	maps.Copy(out, own)

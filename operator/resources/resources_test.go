@@ -23,7 +23,7 @@ var planned = []string{".keyspaces.allowedNamespaces", ".keyspaces.limits", ".ke
 
 // TestEveryFieldHasAnEffect changes each field of the full spec in turn, and expects the built objects to
 // change.
-func TestEveryFieldIsServed(t *testing.T) {
+func TestEveryFieldHasAnEffect(t *testing.T) {
 	base := objects(t, builder(t, full()), 5, seed)
 	var walk func(path string, at func(*v1alpha1.MetaStoreCluster) reflect.Value)
 	walk = func(path string, at func(*v1alpha1.MetaStoreCluster) reflect.Value) {
@@ -43,7 +43,7 @@ func TestEveryFieldIsServed(t *testing.T) {
 		}
 		t.Run(strings.TrimPrefix(path, "."), func(t *testing.T) {
 			c := full()
-			change(t, at(c))
+			mutateValue(t, at(c))
 			if bytes.Equal(base, objects(t, builder(t, c), 5, seed)) {
 				t.Error("changing the field changes no object")
 			}
@@ -58,7 +58,7 @@ func jsonName(f reflect.StructField) string {
 }
 
 // mutateValue sets v to a different value of the same type.
-func change(t *testing.T, v reflect.Value) {
+func mutateValue(t *testing.T, v reflect.Value) {
 	t.Helper()
 	if q, ok := v.Addr().Interface().(*resource.Quantity); ok {
 		q.Add(resource.MustParse("1Mi"))
@@ -122,7 +122,7 @@ func TestOnlySettingsRestartMembers(t *testing.T) {
 
 func TestMemberSettings(t *testing.T) {
 	b := builder(t, memory())
-	got := b.Members([]MemberConfig{{Ordinal: 0, NewCluster: true, Peers: []int{0}}, {Ordinal: 2, Peers: []int{0, 2}}}).Data
+	got := b.ConfigMap([]MemberConfig{{Ordinal: 0, NewCluster: true, Peers: []int{0}}, {Ordinal: 2, Peers: []int{0, 2}}}).Data
 	for file, fragments := range map[string][]string{
 		"memory-0.yaml": {
 			"\ninitial-cluster: memory-0=http://memory-0.memory-peers.apps.svc:2380\n", "initial-cluster-state: new\n", "name: memory-0\n",
@@ -201,7 +201,7 @@ func TestImage(t *testing.T) {
 	}
 }
 
-func TestAtLeast(t *testing.T) {
+func TestImageAtLeast(t *testing.T) {
 	digest := "@sha256:" + strings.Repeat("a", 64)
 	for _, tc := range []struct{ image, running, want string }{
 		{"r:5000/m:0.1.0", "0.1.0", "r:5000/m:0.1.0"},
@@ -213,7 +213,7 @@ func TestAtLeast(t *testing.T) {
 		{"r/m:latest", "0.2.0", "r/m:latest"},
 		{"r/m" + digest, "0.2.0", "r/m" + digest},
 	} {
-		if got := AtLeast(tc.image, tc.running); got != tc.want {
+		if got := ImageAtLeast(tc.image, tc.running); got != tc.want {
 			t.Errorf("image %q, running %q: got %q, want %q", tc.image, tc.running, got, tc.want)
 		}
 	}
@@ -232,14 +232,14 @@ func TestOrdinal(t *testing.T) {
 	}
 }
 
-func TestForceIsTheSurvivorsAlone(t *testing.T) {
-	settings := builder(t, one()).Members([]MemberConfig{{Ordinal: 2, Peers: []int{2}, RecoveryWord: "word"}}).Data["one-2.yaml"]
+func TestOnlyTheSurvivorForcesANewCluster(t *testing.T) {
+	settings := builder(t, one()).ConfigMap([]MemberConfig{{Ordinal: 2, Peers: []int{2}, RecoveryID: "word"}}).Data["one-2.yaml"]
 	for _, line := range []string{"force-new-cluster-once: word\n", "initial-cluster: one-2=http://one-2.", "initial-cluster-state: existing\n"} {
 		if !strings.Contains(settings, line) {
 			t.Errorf("the settings have no %q:\n%s", line, settings)
 		}
 	}
-	if other := builder(t, one()).Members([]MemberConfig{{Ordinal: 2, Peers: []int{2}}}).Data["one-2.yaml"]; strings.Contains(other, "force") {
+	if other := builder(t, one()).ConfigMap([]MemberConfig{{Ordinal: 2, Peers: []int{2}}}).Data["one-2.yaml"]; strings.Contains(other, "force") {
 		t.Errorf("nothing is forced:\n%s", other)
 	}
 }

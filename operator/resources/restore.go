@@ -45,7 +45,7 @@ type Source struct {
 }
 
 // RestoreOptions configures how the first member's data directory is created from a source.
-type Filling struct {
+type RestoreOptions struct {
 	// Token is the restored cluster's token. PeerTLS is true if the member's peer URL uses TLS.
 	Token   string
 	PeerTLS bool
@@ -60,22 +60,22 @@ type RestoreJobs struct {
 	DeadlineSeconds int64
 	// UseMemberRequests gives every Job the resource requests of a member. It is set if a LimitRange or an
 	// admission policy rejects smaller ones.
-	LikeMember bool
+	UseMemberRequests bool
 }
 
 // RestoreID identifies a restore on the volume that it writes.
-func RestoreWord(r *v1alpha1.MetaStoreRestore) string { return string(r.UID) }
+func RestoreID(r *v1alpha1.MetaStoreRestore) string { return string(r.UID) }
 
 // FinishCommand returns the command that a user can run in the first member's pod if the Finish Job has
 // failed.
 func FinishCommand(r *v1alpha1.MetaStoreRestore) string {
-	return "metastore backup finish " + strings.Join(onVolume(r), " ")
+	return "metastore backup finish " + strings.Join(dataDirArgs(r), " ")
 }
 
 // dataDirArgs returns the arguments that identify the first member's data directory and the restore. The
 // restore ID makes the commands idempotent.
-func onVolume(r *v1alpha1.MetaStoreRestore) []string {
-	return []string{"--data-dir=" + dataDir, "--once=" + RestoreWord(r)}
+func dataDirArgs(r *v1alpha1.MetaStoreRestore) []string {
+	return []string{"--data-dir=" + dataDir, "--once=" + RestoreID(r)}
 }
 
 // RestoreJobName returns the name of a restore's Job for a purpose.
@@ -83,13 +83,13 @@ func RestoreJobName(restore, purpose string) string { return JobName(restore, pu
 
 // Verify builds the Job that reads and checks the whole source without changing anything.
 func (b RestoreJobs) Verify(name string, s Source) *batchv1.Job {
-	return b.light(b.job(name, []string{"verify", s.nameArg()}, s.parts()))
+	return b.withReducedRequests(b.job(name, []string{"verify", s.nameArg()}, s.parts()))
 }
 
 // RestoreVolume builds the Job that creates the first member's data directory from the source, and keeps the
 // previous directory next to it. A new volume may be provisioned in the topology of the first pod that uses
 // it, so this pod must be scheduled where the first member can run.
-func (b RestoreJobs) Fill(name string, s Source, f Filling) *batchv1.Job {
+func (b RestoreJobs) RestoreVolume(name string, s Source, f RestoreOptions) *batchv1.Job {
 	seed := PodName(b.cluster.Name, seedOrdinal)
 	peer := PeerURL(b.cluster, seedOrdinal, f.PeerTLS)
 	args := []string{
@@ -106,10 +106,10 @@ func (b RestoreJobs) Fill(name string, s Source, f Filling) *batchv1.Job {
 		level := max(b.cluster.Status.FeatureLevel, 1)
 		parts.Env = []corev1.EnvVar{{Name: "METASTORE_MAX_FEATURE_LEVEL", Value: strconv.Itoa(int(level))}}
 	}
-	job := b.job(name, []string{"restore", s.nameArg()}, s.parts().And(b.seed(), parts))
+	job := b.job(name, []string{"restore", s.nameArg()}, s.parts().Merge(b.seedVolume(), parts))
 	if t := b.cluster.Spec.PodTemplate; t != nil && t.Spec != nil {
-		affinity := affinityBeside(t.Spec.Affinity, SelectorLabels(b.cluster.Name), job.Spec.Template.Labels)
-		job.Spec.Template.Spec.Affinity = onArchitectures(b.architectures, *t.Spec, affinity)
+		affinity := affinityForJob(t.Spec.Affinity, SelectorLabels(b.cluster.Name), job.Spec.Template.Labels)
+		job.Spec.Template.Spec.Affinity = requireArchitectures(b.architectures, *t.Spec, affinity)
 		if t.Spec.TopologySpreadConstraints != nil {
 			job.Spec.Template.Spec.TopologySpreadConstraints = *t.Spec.TopologySpreadConstraints
 		}
@@ -119,7 +119,7 @@ func (b RestoreJobs) Fill(name string, s Source, f Filling) *batchv1.Job {
 
 // affinityForJob adapts a member's affinity to a pod with other labels. It removes terms that require a
 // nearby member: the first member satisfies such a term by itself, but no other pod can.
-func affinityBeside(user *corev1.Affinity, member, other labels.Set) *corev1.Affinity {
+func affinityForJob(user *corev1.Affinity, member, other labels.Set) *corev1.Affinity {
 	if user == nil || user.PodAffinity == nil {
 		return user
 	}
@@ -134,19 +134,19 @@ func affinityBeside(user *corev1.Affinity, member, other labels.Set) *corev1.Aff
 // Undo builds the Job that moves the previous data directory back. All members are stopped, so a Job with a
 // member's resource requests can be scheduled.
 func (b RestoreJobs) Undo(name string) *batchv1.Job {
-	return b.job(name, []string{"undo"}, b.seed())
+	return b.job(name, []string{"undo"}, b.seedVolume())
 }
 
 // Finish builds the Job that deletes the previous data directory while the first member is running. Its pod
 // runs on the member's node, because other nodes may be unable to mount the volume. seed is the security
 // context of the member's pod.
 func (b RestoreJobs) Finish(name string, seed *corev1.PodSecurityContext) *batchv1.Job {
-	job := b.light(b.job(name, []string{"finish"}, b.seed()))
+	job := b.withReducedRequests(b.job(name, []string{"finish"}, b.seedVolume()))
 	shareVolume(job.Spec.Template.Spec.SecurityContext, seed)
 	job.Spec.Template.Spec.Affinity = &corev1.Affinity{PodAffinity: &corev1.PodAffinity{
 		RequiredDuringSchedulingIgnoredDuringExecution: []corev1.PodAffinityTerm{{
 			TopologyKey: corev1.LabelHostname,
-			LabelSelector: &metav1.LabelSelector{MatchLabels: merged(SelectorLabels(b.cluster.Name), map[string]string{
+			LabelSelector: &metav1.LabelSelector{MatchLabels: mergeMaps(SelectorLabels(b.cluster.Name), map[string]string{
 				"statefulset.kubernetes.io/pod-name": PodName(b.cluster.Name, seedOrdinal),
 			})},
 		}},
@@ -165,27 +165,27 @@ func shareVolume(pod, running *corev1.PodSecurityContext) {
 		return
 	}
 	recursive := corev1.SELinuxChangePolicyRecursive // a mount option would conflict with the running pod's
-	pod.SELinuxOptions, pod.SELinuxChangePolicy = sharedLabel(), &recursive
+	pod.SELinuxOptions, pod.SELinuxChangePolicy = sharedSELinuxLabel(), &recursive
 }
 
 // SeedPVC builds the first member's PVC as the StatefulSet would. It has the restore's annotations instead of
 // the cluster token, because the restore assigns a new token.
-func (b Builder) SeedClaim(annotations map[string]string) *corev1.PersistentVolumeClaim {
-	claim := b.claim()
-	claim.Name, claim.Namespace = ClaimName(b.cluster.Name, seedOrdinal), b.cluster.Namespace
-	claim.Annotations = merged(KeepFromArgoCD(nil), annotations)
-	return &claim
+func (b Builder) SeedPVC(annotations map[string]string) *corev1.PersistentVolumeClaim {
+	pvc := b.pvcTemplate()
+	pvc.Name, pvc.Namespace = PVCName(b.cluster.Name, seedOrdinal), b.cluster.Namespace
+	pvc.Annotations = mergeMaps(MissingArgoCDAnnotations(nil), annotations)
+	return &pvc
 }
 
 // nameArg returns Name escaped for a container argument, in which the kubelet would expand $(VARIABLE).
 func (s Source) nameArg() string { return strings.ReplaceAll(s.Name, "$", "$$") }
 
 func (s Source) parts() JobParts {
-	access := Reads
+	access := AccessRead
 	if s.ReadOnly {
-		access = ReadsOnly
+		access = AccessReadOnlyVolume
 	}
-	parts := Destination(s.Destination, "--from", access).And(Encryption(s.Encryption, false, true))
+	parts := Destination(s.Destination, "--from", access).Merge(Encryption(s.Encryption, false, true))
 	if s.EtcdSnapshot {
 		parts.Args = append(parts.Args, "--etcd-snapshot")
 	}
@@ -213,11 +213,11 @@ func untilArgs(u *v1alpha1.RestoreUntil) (args []string) {
 }
 
 // seedVolume returns the settings that mount the first member's volume in a Job.
-func (b RestoreJobs) seed() JobParts {
+func (b RestoreJobs) seedVolume() JobParts {
 	return JobParts{
-		Args: onVolume(b.Restore),
+		Args: dataDirArgs(b.Restore),
 		Volumes: []corev1.Volume{{Name: DataVolume, VolumeSource: corev1.VolumeSource{
-			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: ClaimName(b.cluster.Name, seedOrdinal)},
+			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: PVCName(b.cluster.Name, seedOrdinal)},
 		}}},
 		Mounts: []corev1.VolumeMount{{Name: DataVolume, MountPath: volumeDir}},
 	}
@@ -227,7 +227,7 @@ func (b RestoreJobs) job(name string, command []string, parts JobParts) *batchv1
 	yes := true
 	return Job{
 		Name: name, Namespace: b.Restore.Namespace, Cluster: b.cluster.Name, Component: ComponentRestore,
-		Image: b.image, PullPolicy: b.cluster.Spec.ImagePullPolicy, Pod: b.cluster.Spec.PodTemplate, Users: b.users, Architectures: b.architectures,
+		Image: b.image, PullPolicy: b.cluster.Spec.ImagePullPolicy, Pod: b.cluster.Spec.PodTemplate, UIDPolicy: b.uidPolicy, Architectures: b.architectures,
 		Owner: metav1.OwnerReference{
 			APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreRestore,
 			Name: b.Restore.Name, UID: b.Restore.UID, Controller: &yes, BlockOwnerDeletion: &yes,
@@ -238,23 +238,23 @@ func (b RestoreJobs) job(name string, command []string, parts JobParts) *batchv1
 }
 
 // AnnotationReducedRequests marks a Job that requests fewer resources than a member.
-const AnnotationLight = "metastore.io/light"
+const AnnotationReducedRequests = "metastore.io/light"
 
 // reducedRequests are the maximum requests of Jobs that run concurrently with the members.
-var lightRequests = corev1.ResourceList{
+var reducedRequests = corev1.ResourceList{
 	corev1.ResourceCPU: resource.MustParse("10m"), corev1.ResourceMemory: resource.MustParse("64Mi"), corev1.ResourceEphemeralStorage: resource.MustParse("1Mi"),
 }
 
 // withReducedRequests lowers a Job's resource requests, so that the Job fits next to a member on a node that
 // is barely large enough for the member. The Job still requests a little of each resource that members
 // request, because a ResourceQuota may require it.
-func (b RestoreJobs) light(job *batchv1.Job) *batchv1.Job {
-	if b.LikeMember {
+func (b RestoreJobs) withReducedRequests(job *batchv1.Job) *batchv1.Job {
+	if b.UseMemberRequests {
 		return job
 	}
 	r := &job.Spec.Template.Spec.Containers[0].Resources
 	requests, limits := corev1.ResourceList{}, corev1.ResourceList{}
-	for name, most := range lightRequests {
+	for name, maxRequest := range reducedRequests {
 		limit, limited := r.Limits[name]
 		if limited {
 			limits[name] = limit
@@ -266,14 +266,14 @@ func (b RestoreJobs) light(job *batchv1.Job) *batchv1.Job {
 		if !requested {
 			request = limit // Kubernetes uses the same default
 		}
-		if request.Cmp(most) > 0 {
-			request = most
+		if request.Cmp(maxRequest) > 0 {
+			request = maxRequest
 		}
 		requests[name] = request
 	}
 	if len(requests) > 0 {
 		*r = corev1.ResourceRequirements{Requests: requests, Limits: limits}
-		job.Annotations = map[string]string{AnnotationLight: "true"}
+		job.Annotations = map[string]string{AnnotationReducedRequests: "true"}
 	}
 	return job
 }

@@ -23,14 +23,14 @@ func TestGoldenRestore(t *testing.T) {
 	file := Source{Destination: toVolume(), Name: "store/daily/snapshot.db", EtcdSnapshot: true}
 	full, one := jobs(full()), jobs(one())
 	golden(t, "restore.yaml",
-		full.Verify("back-verify", artifact), full.Fill("back-fill", artifact, Filling{Token: "a-b", PeerTLS: true, Bump: 1000}),
-		one.Verify("back-verify", file), one.Fill("back-fill", file, Filling{Token: "a-b"}),
+		full.Verify("back-verify", artifact), full.RestoreVolume("back-fill", artifact, RestoreOptions{Token: "a-b", PeerTLS: true, Bump: 1000}),
+		one.Verify("back-verify", file), one.RestoreVolume("back-fill", file, RestoreOptions{Token: "a-b"}),
 		one.Undo("back-undo"), one.Finish("back-finish", nil),
-		one.SeedClaim(map[string]string{"mark": "m"}))
+		one.SeedPVC(map[string]string{"mark": "m"}))
 }
 
 // The first member's node may have no spare capacity beyond that member.
-func TestJobsThatRunBesideMembersAreSmall(t *testing.T) {
+func TestConcurrentJobsHaveReducedRequests(t *testing.T) {
 	c := full()
 	c.Spec.Resources = &v1alpha1.MemberResources{
 		Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("5m"), "hugepages-2Mi": resource.MustParse("4Mi")},
@@ -46,8 +46,8 @@ func TestJobsThatRunBesideMembersAreSmall(t *testing.T) {
 			t.Errorf("%s has the limits %+v", job.Name, got.Limits)
 		}
 	}
-	large := []*batchv1.Job{jobs.Fill("fill", Source{}, Filling{}), jobs.Undo("undo")}
-	jobs.LikeMember = true // smaller requests were rejected
+	large := []*batchv1.Job{jobs.RestoreVolume("fill", Source{}, RestoreOptions{}), jobs.Undo("undo")}
+	jobs.UseMemberRequests = true // smaller requests were rejected
 	for _, job := range append(large, jobs.Verify("verify", Source{}), jobs.Finish("finish", nil)) {
 		if got := job.Spec.Template.Spec.Containers[0].Resources; len(got.Requests) != 2 || len(got.Limits) != 2 {
 			t.Errorf("%s has %+v", job.Name, got)
@@ -66,7 +66,7 @@ func TestTheFirstMemberKeepsItsFilesWhileARestoreIsFinished(t *testing.T) {
 	}
 }
 
-func TestARestoredVolumeIsMadeWhereTheFirstMemberCanRun(t *testing.T) {
+func TestRestoredVolumeIsProvisionedWhereTheFirstMemberCanRun(t *testing.T) {
 	c := one()
 	near := func(labels map[string]string) corev1.PodAffinityTerm {
 		return corev1.PodAffinityTerm{TopologyKey: corev1.LabelTopologyZone, LabelSelector: &metav1.LabelSelector{MatchLabels: labels}}
@@ -81,7 +81,7 @@ func TestARestoredVolumeIsMadeWhereTheFirstMemberCanRun(t *testing.T) {
 		}},
 	}}}
 	jobs := RestoreJobs{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{}}
-	got := jobs.Fill("fill", Source{}, Filling{}).Spec.Template.Spec.Affinity
+	got := jobs.RestoreVolume("fill", Source{}, RestoreOptions{}).Spec.Template.Spec.Affinity
 	if got == nil || got.NodeAffinity == nil || got.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
 		t.Fatalf("the Job may run anywhere: %+v", got)
 	}
@@ -95,7 +95,7 @@ func TestTheKubeletDoesNotExpandAFileName(t *testing.T) {
 	jobs := RestoreJobs{Builder: builder(t, one()), Restore: &v1alpha1.MetaStoreRestore{}}
 	from := Source{Destination: toBucket(), Name: "14:03-$(HOME).db", EtcdSnapshot: true}
 	for _, pod := range []corev1.PodSpec{
-		jobs.Verify("verify", from).Spec.Template.Spec, jobs.Fill("fill", from, Filling{}).Spec.Template.Spec, jobs.Load("load", from, &corev1.Secret{}).Spec.Template.Spec,
+		jobs.Verify("verify", from).Spec.Template.Spec, jobs.RestoreVolume("fill", from, RestoreOptions{}).Spec.Template.Spec, jobs.Load("load", from, &corev1.Secret{}).Spec.Template.Spec,
 	} {
 		if args := pod.Containers[0].Args; args[2] != "14:03-$$(HOME).db" {
 			t.Errorf("got %q", args)
@@ -118,7 +118,7 @@ func TestRestoreKeepsFeatureLevel(t *testing.T) {
 		c.Status.FeatureLevel = tc.reported
 		jobs := RestoreJobs{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{Spec: v1alpha1.MetaStoreRestoreSpec{Mode: tc.mode}}}
 		got := ""
-		for _, v := range jobs.Fill("fill", Source{}, Filling{}).Spec.Template.Spec.Containers[0].Env {
+		for _, v := range jobs.RestoreVolume("fill", Source{}, RestoreOptions{}).Spec.Template.Spec.Containers[0].Env {
 			if v.Name == "METASTORE_MAX_FEATURE_LEVEL" {
 				got = v.Value
 			}

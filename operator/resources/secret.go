@@ -17,7 +17,7 @@ func (b Builder) Secret(name string, kind corev1.SecretType, data map[string][]b
 }
 
 // MemberCommonName returns the common name of the members' certificate for a role.
-func MemberCommonName(cluster string, e End) string { return cluster + "-" + string(e) }
+func MemberCommonName(cluster string, e CertRole) string { return cluster + "-" + string(e) }
 
 // ClientCommonName returns the common name of the client certificate. No user has this name by default.
 func ClientCommonName(cluster string) string { return cluster + "-client-tls" }

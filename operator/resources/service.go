@@ -52,19 +52,19 @@ func servicePort(name string, port int32) corev1.ServicePort {
 //
 // No eviction is allowed while a member's data would be lost with its pod.
 func (b Builder) PodDisruptionBudget(voters int, dataAtRisk bool) *policyv1.PodDisruptionBudget {
-	most := intstr.FromInt32(int32(max(voters-1, 0) / 2))
+	maxUnavailable := intstr.FromInt32(int32(max(voters-1, 0) / 2))
 	if voters <= 1 {
-		most = intstr.FromInt32(1)
+		maxUnavailable = intstr.FromInt32(1)
 	}
 	if dataAtRisk {
-		most = intstr.FromInt32(0)
+		maxUnavailable = intstr.FromInt32(0)
 	}
 	policy := policyv1.IfHealthyBudget
 	return &policyv1.PodDisruptionBudget{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "policy/v1", Kind: "PodDisruptionBudget"},
-		ObjectMeta: b.meta(BudgetName(b.cluster.Name)),
+		ObjectMeta: b.meta(PDBName(b.cluster.Name)),
 		Spec: policyv1.PodDisruptionBudgetSpec{
-			MaxUnavailable:             &most,
+			MaxUnavailable:             &maxUnavailable,
 			Selector:                   &metav1.LabelSelector{MatchLabels: SelectorLabels(b.cluster.Name)},
 			UnhealthyPodEvictionPolicy: &policy,
 		},

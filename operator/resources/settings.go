@@ -31,7 +31,7 @@ type MemberConfig struct {
 	// TLSPeers are the Peers whose peer URL uses TLS.
 	TLSPeers []int
 	// RecoveryID, if set, makes the member force a new cluster the first time that it starts with this value.
-	RecoveryWord string
+	RecoveryID string
 }
 
 // memberSettings is a member's config file. The keys are the server's flags.
@@ -86,17 +86,17 @@ type rocksdbSettings struct {
 // membership is never part of a pod spec. While the TLS modes change, each pod has a file for every mode in
 // use and for the builder's own, so that the pod's template alone determines its listeners whenever its
 // container starts.
-func (b Builder) Members(members []MemberConfig, inUse ...v1alpha1.TLSModes) *corev1.ConfigMap {
+func (b Builder) ConfigMap(members []MemberConfig, inUse ...v1alpha1.TLSModes) *corev1.ConfigMap {
 	data := make(map[string]string, len(members))
 	for _, modes := range append(inUse, b.modes) {
-		of := b.WithModes(modes)
+		builder := b.WithTLSModes(modes)
 		for _, m := range members {
-			data[SettingsFile(PodName(b.cluster.Name, m.Ordinal), modes)] = render(of.member(m))
+			data[SettingsFile(PodName(b.cluster.Name, m.Ordinal), modes)] = render(builder.member(m))
 		}
 	}
 	return &corev1.ConfigMap{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "ConfigMap"},
-		ObjectMeta: b.meta(MembersName(b.cluster.Name)),
+		ObjectMeta: b.meta(ConfigMapName(b.cluster.Name)),
 		Data:       data,
 	}
 }
@@ -112,14 +112,14 @@ func (b Builder) member(m MemberConfig) memberSettings {
 	}
 	return memberSettings{
 		Name:                     PodName(b.cluster.Name, m.Ordinal),
-		ListenClientURLs:         schemes(b.modes.Client, func(tls bool) string { return url("0.0.0.0", ClientPort, tls) }),
-		AdvertiseClientURLs:      schemes(b.modes.Client, func(tls bool) string { return ClientURL(b.cluster, m.Ordinal, tls) }),
-		ListenPeerURLs:           schemes(b.modes.Peer, func(tls bool) string { return url("0.0.0.0", PeerPort, tls) }),
+		ListenClientURLs:         urlsForMode(b.modes.Client, func(tls bool) string { return url("0.0.0.0", ClientPort, tls) }),
+		AdvertiseClientURLs:      urlsForMode(b.modes.Client, func(tls bool) string { return ClientURL(b.cluster, m.Ordinal, tls) }),
+		ListenPeerURLs:           urlsForMode(b.modes.Peer, func(tls bool) string { return url("0.0.0.0", PeerPort, tls) }),
 		InitialAdvertisePeerURLs: PeerURL(b.cluster, m.Ordinal, slices.Contains(m.TLSPeers, m.Ordinal)),
 		InitialCluster:           strings.Join(peers, ","),
 		InitialClusterState:      state,
 		InitialClusterToken:      b.token,
-		ForceNewClusterOnce:      m.RecoveryWord,
+		ForceNewClusterOnce:      m.RecoveryID,
 		sharedSettings:           b.shared(),
 		tlsSettings:              b.tls(),
 	}

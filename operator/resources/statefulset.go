@@ -16,7 +16,7 @@ import (
 // the leader.
 func (b Builder) StatefulSet(replicas int) *appsv1.StatefulSet {
 	n := int32(replicas)
-	meta := b.meta(SetName(b.cluster.Name))
+	meta := b.meta(StatefulSetName(b.cluster.Name))
 	if len(b.architectures) > 0 {
 		meta.Annotations = map[string]string{annotationArchitectures: strings.Join(b.architectures, ",")}
 	}
@@ -34,7 +34,7 @@ func (b Builder) StatefulSet(replicas int) *appsv1.StatefulSet {
 				WhenScaled:  appsv1.RetainPersistentVolumeClaimRetentionPolicyType,
 			},
 			Template:             b.podTemplate(replicas),
-			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{b.claim()},
+			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{b.pvcTemplate()},
 		},
 	}
 }
@@ -44,9 +44,9 @@ func (b Builder) StatefulSet(replicas int) *appsv1.StatefulSet {
 //
 // The PVC carries the cluster token from the start, because the MetaStoreCluster may be deleted before the
 // member is seen serving, and a new object with the same name then adopts the volume.
-func (b Builder) claim() corev1.PersistentVolumeClaim {
+func (b Builder) pvcTemplate() corev1.PersistentVolumeClaim {
 	mode := corev1.PersistentVolumeFilesystem
-	annotations := KeepFromArgoCD(nil)
+	annotations := MissingArgoCDAnnotations(nil)
 	if b.token != "" {
 		annotations[AnnotationToken] = b.token
 	}
@@ -66,14 +66,14 @@ func (b Builder) claim() corev1.PersistentVolumeClaim {
 
 func (b Builder) annotations() map[string]string {
 	own := map[string]string{AnnotationConfigHash: b.configHash()}
-	if b.secured() {
-		own[AnnotationModes] = modesText(b.modes)
+	if b.usesTLS() {
+		own[AnnotationTLSModes] = formatTLSModes(b.modes)
 	}
 	if len(b.keyspaceDomains) > 0 {
 		own[AnnotationKeyspaces] = "true"
 	}
-	if b.onlyAdministrators() {
-		own[AnnotationAdministrators] = "true"
+	if b.requiresAdminCert() {
+		own[AnnotationAdminCA] = "true"
 	}
 	return own
 }
@@ -85,8 +85,8 @@ func (b Builder) podTemplate(replicas int) corev1.PodTemplateSpec {
 	}
 	return corev1.PodTemplateSpec{
 		ObjectMeta: metav1.ObjectMeta{
-			Labels:      merged(user.Labels, Labels(b.cluster.Name)),
-			Annotations: merged(user.Annotations, b.annotations()),
+			Labels:      mergeMaps(user.Labels, Labels(b.cluster.Name)),
+			Annotations: mergeMaps(user.Annotations, b.annotations()),
 		},
 		Spec: b.podSpec(replicas),
 	}

@@ -15,30 +15,30 @@ const (
 )
 
 // CertRole is the purpose of a certificate and its CA: the client port, the peer port, or administration.
-type End string
+type CertRole string
 
 const (
-	EndClient End = "client"
-	EndPeer   End = "peer"
+	RoleClient CertRole = "client"
+	RolePeer   CertRole = "peer"
 	// RoleAdmin is not tied to a port. Its CA authenticates the administrators of keyspaces, and its
 	// certificate is the one that the operator presents.
-	EndAdmin End = "admin"
+	RoleAdmin CertRole = "admin"
 )
 
 // CACertKey, CertificateKey and PrivateKey return a role's data keys in the Secret named by CertificatesName.
-func (e End) AuthorityKey() string   { return string(e) + "-ca.crt" }
-func (e End) CertificateKey() string { return string(e) + ".crt" }
-func (e End) PrivateKey() string     { return string(e) + ".key" }
+func (e CertRole) CACertKey() string      { return string(e) + "-ca.crt" }
+func (e CertRole) CertificateKey() string { return string(e) + ".crt" }
+func (e CertRole) PrivateKey() string     { return string(e) + ".key" }
 
 // ServerNames returns the DNS names that the members' certificate for a role must have. They cover all
 // current and future members and, for the client port, also the Service and all keyspaces. Each is listed
 // with and without the DNS domain of the Kubernetes cluster.
-func ServerNames(c *v1alpha1.MetaStoreCluster, e End, domain string) []string {
-	if e == EndAdmin {
+func ServerNames(c *v1alpha1.MetaStoreCluster, e CertRole, domain string) []string {
+	if e == RoleAdmin {
 		return nil
 	}
 	names := memberNames(c, e, domain)
-	if e == EndClient {
+	if e == RoleClient {
 		names = append(names, KeyspaceWildcards(c, domain)...)
 	}
 	return names
@@ -53,10 +53,10 @@ func KeyspaceWildcards(c *v1alpha1.MetaStoreCluster, domain string) (names []str
 	return names
 }
 
-func memberNames(c *v1alpha1.MetaStoreCluster, e End, domain string) []string {
+func memberNames(c *v1alpha1.MetaStoreCluster, e CertRole, domain string) []string {
 	peers := PeerServiceName(c.Name) + "." + c.Namespace + ".svc"
 	names := []string{"*." + peers, "*." + peers + "." + domain}
-	if e == EndPeer {
+	if e == RolePeer {
 		return names
 	}
 	service := ClientHost(c)
@@ -64,25 +64,27 @@ func memberNames(c *v1alpha1.MetaStoreCluster, e End, domain string) []string {
 }
 
 // TLSModesFromAnnotations returns the TLS modes that the annotations of a pod or pod template record.
-func Modes(annotations map[string]string) v1alpha1.TLSModes {
-	client, peer, _ := strings.Cut(annotations[AnnotationModes], ".peer-")
+func TLSModesFromAnnotations(annotations map[string]string) v1alpha1.TLSModes {
+	client, peer, _ := strings.Cut(annotations[AnnotationTLSModes], ".peer-")
 	client = strings.TrimPrefix(client, "client-")
-	return spelled(v1alpha1.TLSModes{Client: v1alpha1.TLSMode(client), Peer: v1alpha1.TLSMode(peer)})
+	return withDefaultModes(v1alpha1.TLSModes{Client: v1alpha1.TLSMode(client), Peer: v1alpha1.TLSMode(peer)})
 }
 
 // SettingsFile returns the key of a pod's configuration in the members' ConfigMap, which is also the name of
 // the file that its server reads.
 func SettingsFile(pod string, modes v1alpha1.TLSModes) string {
-	if modes = spelled(modes); modes.Client == v1alpha1.TLSDisabled && modes.Peer == v1alpha1.TLSDisabled {
+	if modes = withDefaultModes(modes); modes.Client == v1alpha1.TLSDisabled && modes.Peer == v1alpha1.TLSDisabled {
 		return pod + ".yaml"
 	}
-	return pod + "." + strings.ToLower(modesText(modes)) + ".yaml"
+	return pod + "." + strings.ToLower(formatTLSModes(modes)) + ".yaml"
 }
 
-func modesText(m v1alpha1.TLSModes) string { return fmt.Sprintf("client-%s.peer-%s", m.Client, m.Peer) }
+func formatTLSModes(m v1alpha1.TLSModes) string {
+	return fmt.Sprintf("client-%s.peer-%s", m.Client, m.Peer)
+}
 
 // withDefaultModes replaces empty modes with Disabled.
-func spelled(m v1alpha1.TLSModes) v1alpha1.TLSModes {
+func withDefaultModes(m v1alpha1.TLSModes) v1alpha1.TLSModes {
 	for _, mode := range []*v1alpha1.TLSMode{&m.Client, &m.Peer} {
 		if *mode == "" {
 			*mode = v1alpha1.TLSDisabled
@@ -91,10 +93,10 @@ func spelled(m v1alpha1.TLSModes) v1alpha1.TLSModes {
 	return m
 }
 
-func (b Builder) secured() bool { return b.modes != spelled(v1alpha1.TLSModes{}) }
+func (b Builder) usesTLS() bool { return b.modes != withDefaultModes(v1alpha1.TLSModes{}) }
 
 // urlsForMode returns a comma-separated list with one URL for each scheme that the mode accepts.
-func schemes(m v1alpha1.TLSMode, url func(tls bool) string) string {
+func urlsForMode(m v1alpha1.TLSMode, url func(tls bool) string) string {
 	switch m {
 	case v1alpha1.TLSPermissive:
 		return url(false) + "," + url(true)
@@ -132,8 +134,8 @@ type tlsSettings struct {
 // requiresAdminCert reports whether members require the admin certificate to manage keyspaces. Older versions
 // support neither keyspaces nor this setting. While some members do not use TLS yet, the operator connects to
 // all of them in plaintext, and could not present the certificate.
-func (b Builder) onlyAdministrators() bool {
-	return b.administrators && len(b.keyspaceDomains) > 0 && b.modes.Client == v1alpha1.TLSRequired
+func (b Builder) requiresAdminCert() bool {
+	return b.hasAdminCA && len(b.keyspaceDomains) > 0 && b.modes.Client == v1alpha1.TLSRequired
 }
 
 func (b Builder) tls() tlsSettings {
@@ -141,25 +143,25 @@ func (b Builder) tls() tlsSettings {
 	file := func(key string) string { return certificatesDir + "/" + key }
 	if b.modes.Client != v1alpha1.TLSDisabled {
 		s.ListenMetricsURLs = url("0.0.0.0", HealthPort, false)
-		s.CertFile, s.KeyFile = file(EndClient.CertificateKey()), file(EndClient.PrivateKey())
+		s.CertFile, s.KeyFile = file(RoleClient.CertificateKey()), file(RoleClient.PrivateKey())
 		if t := b.cluster.Spec.TLS; t != nil && t.Client != nil && t.Client.ClientCertificates == v1alpha1.ClientCertificatesRequired {
-			s.TrustedCAFile, s.ClientCertAuth = file(EndClient.AuthorityKey()), true
+			s.TrustedCAFile, s.ClientCertAuth = file(RoleClient.CACertKey()), true
 		}
-		if b.onlyAdministrators() {
-			s.AdminTrustedCAFile = file(EndAdmin.AuthorityKey())
-			s.ClientCertFile, s.ClientKeyFile = file(EndAdmin.CertificateKey()), file(EndAdmin.PrivateKey())
+		if b.requiresAdminCert() {
+			s.AdminTrustedCAFile = file(RoleAdmin.CACertKey())
+			s.ClientCertFile, s.ClientKeyFile = file(RoleAdmin.CertificateKey()), file(RoleAdmin.PrivateKey())
 		}
 	}
 	if b.modes.Peer != v1alpha1.TLSDisabled {
-		s.PeerCertFile, s.PeerKeyFile = file(EndPeer.CertificateKey()), file(EndPeer.PrivateKey())
-		s.PeerTrustedCAFile, s.PeerClientCertAuth, s.PeerSkipClientSAN = file(EndPeer.AuthorityKey()), true, true
+		s.PeerCertFile, s.PeerKeyFile = file(RolePeer.CertificateKey()), file(RolePeer.PrivateKey())
+		s.PeerTrustedCAFile, s.PeerClientCertAuth, s.PeerSkipClientSAN = file(RolePeer.CACertKey()), true, true
 	}
 	return s
 }
 
 func (b Builder) volumes() []corev1.Volume {
-	volumes := []corev1.Volume{b.settingsSource()}
-	if !b.secured() {
+	volumes := []corev1.Volume{b.configVolume()}
+	if !b.usesTLS() {
 		return volumes
 	}
 	mode := int32(0o440)
@@ -173,7 +175,7 @@ func (b Builder) mounts() []corev1.VolumeMount {
 		{Name: DataVolume, MountPath: volumeDir},
 		{Name: settingsVolume, MountPath: settingsDir, ReadOnly: true},
 	}
-	if b.secured() {
+	if b.usesTLS() {
 		mounts = append(mounts, corev1.VolumeMount{Name: certificatesVolume, MountPath: certificatesDir, ReadOnly: true})
 	}
 	return mounts

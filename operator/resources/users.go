@@ -10,29 +10,29 @@ import (
 )
 
 // UIDPolicy determines who assigns the user and group IDs of pods if the spec sets none.
-type Users int
+type UIDPolicy int
 
 const (
 	// OperatorAssignsUIDs means that the operator sets the same fixed IDs everywhere.
-	UsersOfOperator Users = iota
+	OperatorAssignsUIDs UIDPolicy = iota
 	// PlatformAssignsUIDs means that the platform assigns IDs per namespace. OpenShift does this, and rejects
 	// pods that request other IDs. It also assigns SELinux labels.
-	UsersOfNamespace
+	PlatformAssignsUIDs
 )
 
 // WithUIDPolicy returns a builder that uses the given policy. If any running pod already has the IDs that the
 // operator would assign, the operator keeps assigning them: those pods were admitted, and a change would
 // restart all members.
-func (b Builder) WithUsers(users Users, running ...*corev1.Pod) Builder {
-	b.users = users
-	own := podSecurity(b.securityOverlay(), UsersOfOperator)
-	if slices.ContainsFunc(running, func(p *corev1.Pod) bool { return sameUsers(own, p.Spec.SecurityContext) }) {
-		b.users = UsersOfOperator
+func (b Builder) WithUIDPolicy(uidPolicy UIDPolicy, running ...*corev1.Pod) Builder {
+	b.uidPolicy = uidPolicy
+	own := podSecurity(b.securityOverlay(), OperatorAssignsUIDs)
+	if slices.ContainsFunc(running, func(p *corev1.Pod) bool { return sameIDs(own, p.Spec.SecurityContext) }) {
+		b.uidPolicy = OperatorAssignsUIDs
 	}
 	return b
 }
 
-func sameUsers(a, b *corev1.PodSecurityContext) bool {
+func sameIDs(a, b *corev1.PodSecurityContext) bool {
 	ids := func(c *corev1.PodSecurityContext) []*int64 { return []*int64{c.RunAsUser, c.RunAsGroup, c.FSGroup} }
 	return b != nil && reflect.DeepEqual(ids(a), ids(b))
 }
@@ -47,4 +47,4 @@ func (b Builder) securityOverlay() *v1alpha1.PodSecurityOverlay {
 // sharedSELinuxLabel returns the SELinux label for pods that use a volume concurrently. A starting pod
 // relabels its volumes, and pods without an explicit label get random categories, so only the last pod to
 // start could read the files. This label has no categories.
-func sharedLabel() *corev1.SELinuxOptions { return &corev1.SELinuxOptions{Level: "s0"} }
+func sharedSELinuxLabel() *corev1.SELinuxOptions { return &corev1.SELinuxOptions{Level: "s0"} }

@@ -8,7 +8,7 @@ import (
 
 // sanitizingBody sanitizes a response one object at a time. Watch events are passed on as they arrive, and a
 // list, which may be tens of megabytes, is never held in memory.
-type body struct {
+type sanitizingBody struct {
 	io.Closer
 	decoder *json.Decoder
 	unread  bytes.Reader
@@ -17,7 +17,7 @@ type body struct {
 	separator string
 }
 
-func (b *body) Read(p []byte) (int, error) {
+func (b *sanitizingBody) Read(p []byte) (int, error) {
 	if b.unread.Len() == 0 {
 		next := b.nextDocument
 		if b.inList {
@@ -33,7 +33,7 @@ func (b *body) Read(p []byte) (int, error) {
 }
 
 // nextDocument returns an object, a watch event, or a list up to its first item.
-func (b *body) nextDocument() ([]byte, error) {
+func (b *sanitizingBody) nextDocument() ([]byte, error) {
 	if _, err := b.decoder.Token(); err != nil { // {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func (b *body) nextDocument() ([]byte, error) {
 }
 
 // nextItem returns an item of a list, or what follows the last item.
-func (b *body) nextItem() ([]byte, error) {
+func (b *sanitizingBody) nextItem() ([]byte, error) {
 	if b.inList = b.decoder.More(); !b.inList {
 		if _, err := b.decoder.Token(); err != nil { // ]
 			return nil, err
@@ -65,7 +65,7 @@ func (b *body) nextItem() ([]byte, error) {
 
 // appendFields copies the fields of a document to out, up to its end or the first item of a list.
 // separator precedes the first field.
-func (b *body) appendFields(out []byte, separator string) ([]byte, error) {
+func (b *sanitizingBody) appendFields(out []byte, separator string) ([]byte, error) {
 	for ; b.decoder.More(); separator = "," {
 		name, err := b.decoder.Token()
 		if err != nil {

@@ -18,12 +18,12 @@ import (
 )
 
 // annotationInvalidValue describes the values that were removed from the spec. It exists only in memory.
-const annotation = "metastore.io/invalid-value"
+const annotationInvalidValue = "metastore.io/invalid-value"
 
 // Err returns an error that describes the values that were removed from the spec of o, or nil if there were
 // none.
 func Err(o metav1.Object) error {
-	if text := o.GetAnnotations()[annotation]; text != "" {
+	if text := o.GetAnnotations()[annotationInvalidValue]; text != "" {
 		return errors.New(text)
 	}
 	return nil
@@ -57,11 +57,11 @@ func sanitizeDocument(raw json.RawMessage) (out json.RawMessage, changed bool, e
 	}
 	var spec, status walker
 	if kind, ok := kinds()[doc.Kind]; ok {
-		if value, _ := spec.walk(doc.Spec, fieldsOf(kind)["spec"], "spec"); spec.changed {
+		if value, _ := spec.walk(doc.Spec, fieldTypes(kind)["spec"], "spec"); spec.changed {
 			updates["spec"] = value
 		}
 		// The operator rewrites the status, so a value that is removed from it need not be reported.
-		if value, _ := status.walk(doc.Status, fieldsOf(kind)["status"], "status"); status.changed {
+		if value, _ := status.walk(doc.Status, fieldTypes(kind)["status"], "status"); status.changed {
 			updates["status"] = value
 		}
 	}
@@ -86,7 +86,7 @@ func rewrite(raw json.RawMessage, updates map[string]any, removed []string) (jso
 			metadata["annotations"] = annotations
 		}
 		slices.Sort(removed)
-		annotations[annotation] = strings.Join(removed, ". ")
+		annotations[annotationInvalidValue] = strings.Join(removed, ". ")
 	}
 	return json.Marshal(doc)
 }

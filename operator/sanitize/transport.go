@@ -38,7 +38,7 @@ func (t transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		!strings.HasPrefix(resp.Header.Get("Content-Type"), "application/json") {
 		return resp, err
 	}
-	resp.Body = &body{Closer: resp.Body, decoder: json.NewDecoder(resp.Body)}
+	resp.Body = &sanitizingBody{Closer: resp.Body, decoder: json.NewDecoder(resp.Body)}
 	resp.ContentLength = -1
 	resp.Header.Del("Content-Length")
 	return resp, nil

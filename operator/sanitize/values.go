@@ -39,14 +39,14 @@ func (w *walker) walk(value any, t reflect.Type, path string) (_ any, keep bool)
 	switch v := value.(type) {
 	case map[string]any:
 		for name, child := range v {
-			if v[name], keep = w.walk(child, elementOf(t, name), path+"."+name); !keep {
+			if v[name], keep = w.walk(child, elementType(t, name), path+"."+name); !keep {
 				delete(v, name)
 			}
 		}
 		return v, true
 	case []any:
 		for i, child := range v {
-			v[i], _ = w.walk(child, elementOf(t, ""), path+"["+strconv.Itoa(i)+"]")
+			v[i], _ = w.walk(child, elementType(t, ""), path+"["+strconv.Itoa(i)+"]")
 		}
 		return slices.DeleteFunc(v, func(child any) bool { return child == nil }), true
 	}
@@ -89,10 +89,10 @@ func (w *walker) remove(value any, path, allowed string) (_ any, keep bool) {
 }
 
 // elementType returns the type of a struct's field or of a container's elements, or nil.
-func elementOf(t reflect.Type, name string) reflect.Type {
+func elementType(t reflect.Type, name string) reflect.Type {
 	switch t.Kind() {
 	case reflect.Struct:
-		return fieldsOf(t)[name]
+		return fieldTypes(t)[name]
 	case reflect.Map, reflect.Slice:
 		return t.Elem()
 	default:
@@ -104,14 +104,14 @@ func elementOf(t reflect.Type, name string) reflect.Type {
 var fieldCache sync.Map
 
 // fieldTypes returns the types of a struct's fields by their JSON names, including inlined fields.
-func fieldsOf(t reflect.Type) map[string]reflect.Type {
+func fieldTypes(t reflect.Type) map[string]reflect.Type {
 	if cached, ok := fieldCache.Load(t); ok {
 		return cached.(map[string]reflect.Type)
 	}
 	fields := map[string]reflect.Type{}
 	for field := range t.Fields() {
 		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); name == "" && field.Anonymous {
-			maps.Copy(fields, fieldsOf(field.Type))
+			maps.Copy(fields, fieldTypes(field.Type))
 		} else {
 			fields[name] = field.Type
 		}

@@ -17,7 +17,7 @@ func setInt(to *int32, from *int32) {
 // percent returns p percent of bytes. It divides first, so that large sizes do not overflow.
 func percent(bytes int64, p int64) int64 { return bytes/100*p + bytes%100*p/100 }
 
-func wholeMiB(bytes int64) int64 { return bytes / mib * mib }
+func roundDownToMiB(bytes int64) int64 { return bytes / mib * mib }
 
 // formatBytes formats a size as a Kubernetes quantity, such as 2Gi.
-func sized(bytes int64) string { return resource.NewQuantity(bytes, resource.BinarySI).String() }
+func formatBytes(bytes int64) string { return resource.NewQuantity(bytes, resource.BinarySI).String() }

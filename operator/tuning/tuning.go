@@ -27,13 +27,13 @@ const (
 
 	// maxNativePercent is the maximum share of the memory limit for RocksDB's block cache and memtables. The
 	// key index and the Raft log cache need the rest, in the Go heap.
-	nativePercent = 60
+	maxNativePercent = 60
 	// reservePercent is the share of the memory limit that is reserved for everything else: stacks, RocksDB
 	// iterators and allocator overhead.
 	reservePercent = 15
 	// maxDataPercent is the maximum share of the memory limit for the Memory engine's data. The garbage
 	// collector and the index need the rest.
-	dataPercent = 75
+	maxDataPercent = 75
 
 	defaultQuotaBytes = 2048 * mib
 	// maxHeadroomBytes caps the volume space that is reserved in addition to the data.
@@ -46,20 +46,20 @@ func Derive(spec *v1alpha1.MetaStoreClusterSpec) (v1alpha1.EffectiveTuning, erro
 	limit := memoryLimit(spec)
 	out := v1alpha1.EffectiveTuning{QuotaBackendBytes: quota(spec, limit)}
 	if spec.Engine == v1alpha1.EngineMemory {
-		out.GoMemLimitBytes = wholeMiB(percent(limit, 100-reservePercent))
+		out.GoMemLimitBytes = roundDownToMiB(percent(limit, 100-reservePercent))
 		return out, checkQuota(spec, limit)
 	}
 	out.RocksDB = rocksdb(spec)
 	native := nativeBytes(out.RocksDB)
 	if limit > 0 {
-		out.GoMemLimitBytes = wholeMiB(max(percent(limit, 100-reservePercent)-native, percent(limit, 100-reservePercent-nativePercent)))
+		out.GoMemLimitBytes = roundDownToMiB(max(percent(limit, 100-reservePercent)-native, percent(limit, 100-reservePercent-maxNativePercent)))
 	}
 	return out, checkBudget(out.RocksDB, limit)
 }
 
 // rocksdb derives every RocksDB setting, and then applies the overrides of the Custom profile.
 func rocksdb(spec *v1alpha1.MetaStoreClusterSpec) *v1alpha1.EffectiveRocksDB {
-	r := auto(spec)
+	r := autoRocksDB(spec)
 	custom := spec.RocksDB
 	if custom == nil || custom.Profile != v1alpha1.RocksDBCustom {
 		return r
@@ -82,13 +82,13 @@ func rocksdb(spec *v1alpha1.MetaStoreClusterSpec) *v1alpha1.EffectiveRocksDB {
 
 // autoRocksDB gives a quarter of the memory to the block cache and an eighth to the memtables. These shares
 // are small because a metadata store mostly reads its index, which is in the Go heap.
-func auto(spec *v1alpha1.MetaStoreClusterSpec) *v1alpha1.EffectiveRocksDB {
-	memory := quantity(spec, corev1.ResourceMemory, assumedMemoryBytes, (*resource.Quantity).Value)
-	cpuMillis := quantity(spec, corev1.ResourceCPU, assumedCPUMillis, (*resource.Quantity).MilliValue)
+func autoRocksDB(spec *v1alpha1.MetaStoreClusterSpec) *v1alpha1.EffectiveRocksDB {
+	memory := limitOrRequest(spec, corev1.ResourceMemory, assumedMemoryBytes, (*resource.Quantity).Value)
+	cpuMillis := limitOrRequest(spec, corev1.ResourceCPU, assumedCPUMillis, (*resource.Quantity).MilliValue)
 	const buffers = 4
 	return &v1alpha1.EffectiveRocksDB{
-		BlockCacheBytes:                max(wholeMiB(memory/4), 8*mib),
-		WriteBufferBytes:               min(max(wholeMiB(memory/8/buffers), 4*mib), 64*mib),
+		BlockCacheBytes:                max(roundDownToMiB(memory/4), 8*mib),
+		WriteBufferBytes:               min(max(roundDownToMiB(memory/8/buffers), 4*mib), 64*mib),
 		MaxWriteBufferNumber:           buffers,
 		MaxBackgroundJobs:              int32(min(max((cpuMillis+999)/1000, 2), 8)),
 		BloomBitsPerKey:                10,
@@ -109,14 +109,14 @@ func nativeBytes(r *v1alpha1.EffectiveRocksDB) int64 {
 }
 
 func checkBudget(r *v1alpha1.EffectiveRocksDB, limit int64) error {
-	allowed := percent(limit, nativePercent)
+	allowed := percent(limit, maxNativePercent)
 	if limit == 0 || nativeBytes(r) <= allowed {
 		return nil
 	}
 	return fmt.Errorf("rocksdb.blockCacheSize (%s) + rocksdb.writeBufferSize (%s) x rocksdb.maxWriteBufferNumber (%d) is %s; it "+
 		"must be at most %d%% of resources.limits.memory (%s), which is %s",
-		sized(r.BlockCacheBytes), sized(r.WriteBufferBytes), r.MaxWriteBufferNumber, sized(nativeBytes(r)),
-		nativePercent, sized(limit), sized(allowed))
+		formatBytes(r.BlockCacheBytes), formatBytes(r.WriteBufferBytes), r.MaxWriteBufferNumber, formatBytes(nativeBytes(r)),
+		maxNativePercent, formatBytes(limit), formatBytes(allowed))
 }
 
 // quota returns the spec's quota, capped at what fits on the volume, or else the default quota.
@@ -131,13 +131,13 @@ func quota(spec *v1alpha1.MetaStoreClusterSpec, limit int64) int64 {
 // NOSPACE alarm fires before the disk fills up or the OOM killer strikes. On a small volume, and always with
 // storage.autoGrow, the quota is the volume size divided by divisor, usually 3: the WAL needs space, and a
 // defragmentation needs space for a second copy.
-func defaultQuota(spec *v1alpha1.MetaStoreClusterSpec, limit, part int64) int64 {
-	q := wholeMiB(spec.Storage.Size.Value() / part)
+func defaultQuota(spec *v1alpha1.MetaStoreClusterSpec, limit, divisor int64) int64 {
+	q := roundDownToMiB(spec.Storage.Size.Value() / divisor)
 	if spec.Storage.AutoGrow == nil {
 		q = min(q, defaultQuotaBytes)
 	}
 	if spec.Engine == v1alpha1.EngineMemory && limit > 0 {
-		q = min(q, wholeMiB(limit/2))
+		q = min(q, roundDownToMiB(limit/2))
 	}
 	return q
 }
@@ -156,31 +156,31 @@ func maxQuota(spec *v1alpha1.MetaStoreClusterSpec) int64 {
 // PreserveQuota returns the quota for a cluster that may already have a larger default quota, because earlier
 // versions used half of the volume. Such a quota is kept, so that an operator upgrade does not trigger a
 // NOSPACE alarm.
-func Keep(spec *v1alpha1.MetaStoreClusterSpec, had, now int64) int64 {
-	if spec.Server != nil && spec.Server.QuotaBackendBytes != nil || had <= now || had > defaultQuota(spec, memoryLimit(spec), 2) {
-		return now
+func PreserveQuota(spec *v1alpha1.MetaStoreClusterSpec, previous, derived int64) int64 {
+	if spec.Server != nil && spec.Server.QuotaBackendBytes != nil || previous <= derived || previous > defaultQuota(spec, memoryLimit(spec), 2) {
+		return derived
 	}
-	return min(had, maxQuota(spec))
+	return min(previous, maxQuota(spec))
 }
 
 // QuotaCapMessage returns a message if the spec's quota does not fit on the volume, and otherwise "".
-func Lowered(spec *v1alpha1.MetaStoreClusterSpec) string {
+func QuotaCapMessage(spec *v1alpha1.MetaStoreClusterSpec) string {
 	if spec.Server == nil || spec.Server.QuotaBackendBytes == nil || spec.Server.QuotaBackendBytes.Value() <= maxQuota(spec) {
 		return ""
 	}
 	return fmt.Sprintf(
 		"server.quotaBackendBytes is %s, but a %s volume fits only %s of data in addition to the WAL, so the quota is lowered to "+
 			"that; raise storage.size for more",
-		spec.Server.QuotaBackendBytes, &spec.Storage.Size, sized(wholeMiB(maxQuota(spec))))
+		spec.Server.QuotaBackendBytes, &spec.Storage.Size, formatBytes(roundDownToMiB(maxQuota(spec))))
 }
 
 func checkQuota(spec *v1alpha1.MetaStoreClusterSpec, limit int64) error {
-	q, allowed := quota(spec, limit), percent(limit, dataPercent)
+	q, allowed := quota(spec, limit), percent(limit, maxDataPercent)
 	if limit == 0 || q <= allowed {
 		return nil
 	}
 	return fmt.Errorf("server.quotaBackendBytes is %s, and the Memory engine keeps all data in memory; it must be at most %d%% "+
-		"of resources.limits.memory (%s), which is %s", sized(q), dataPercent, sized(limit), sized(allowed))
+		"of resources.limits.memory (%s), which is %s", formatBytes(q), maxDataPercent, formatBytes(limit), formatBytes(allowed))
 }
 
 // memoryLimit returns the container's memory limit in bytes, or 0 if there is none.
@@ -192,14 +192,14 @@ func memoryLimit(spec *v1alpha1.MetaStoreClusterSpec) int64 {
 }
 
 // limitOrRequest returns the limit of the named resource, or else its request, or else fallback.
-func quantity(spec *v1alpha1.MetaStoreClusterSpec, name corev1.ResourceName, otherwise int64, read func(*resource.Quantity) int64) int64 {
+func limitOrRequest(spec *v1alpha1.MetaStoreClusterSpec, name corev1.ResourceName, fallback int64, read func(*resource.Quantity) int64) int64 {
 	if spec.Resources == nil {
-		return otherwise
+		return fallback
 	}
 	for _, list := range []corev1.ResourceList{spec.Resources.Limits, spec.Resources.Requests} {
 		if q, ok := list[name]; ok && !q.IsZero() {
 			return read(&q)
 		}
 	}
-	return otherwise
+	return fallback
 }

@@ -87,7 +87,7 @@ func TestRequestsStandInForLimits(t *testing.T) {
 	}
 }
 
-func TestCustomReplacesWhatItSets(t *testing.T) {
+func TestCustomProfileOverridesDefaults(t *testing.T) {
 	s := spec(v1alpha1.EngineRocksDB, "100Gi", "1Gi", "2")
 	base, err := Derive(s)
 	if err != nil {
@@ -143,36 +143,36 @@ func TestQuota(t *testing.T) {
 			}
 			got, err := Derive(s)
 			if err != nil || got.QuotaBackendBytes != bytesOf(tc.want).Value() {
-				t.Errorf("quota is %s (%v), want %s", sized(got.QuotaBackendBytes), err, tc.want)
+				t.Errorf("quota is %s (%v), want %s", formatBytes(got.QuotaBackendBytes), err, tc.want)
 			}
 		})
 	}
 }
 
-func TestAQuotaWithoutRoomIsTold(t *testing.T) {
+func TestCappedQuotaIsReported(t *testing.T) {
 	s := spec(v1alpha1.EngineRocksDB, "10Gi", "", "")
-	if got := Lowered(s); got != "" {
+	if got := QuotaCapMessage(s); got != "" {
 		t.Errorf("without a quota: %s", got)
 	}
 	s.Server = &v1alpha1.ServerSpec{QuotaBackendBytes: bytesOf("8Gi")}
-	if got := Lowered(s); got != "" {
+	if got := QuotaCapMessage(s); got != "" {
 		t.Errorf("with room: %s", got)
 	}
 	s.Server.QuotaBackendBytes = bytesOf("10Gi")
-	if got := Lowered(s); !strings.HasPrefix(got, "server.quotaBackendBytes is 10Gi, but a 10Gi volume fits only 8Gi of data") {
+	if got := QuotaCapMessage(s); !strings.HasPrefix(got, "server.quotaBackendBytes is 10Gi, but a 10Gi volume fits only 8Gi of data") {
 		t.Errorf("got %q", got)
 	}
 }
 
-func TestAnUpgradeLowersNoQuota(t *testing.T) {
+func TestUpgradeDoesNotLowerQuota(t *testing.T) {
 	s := spec(v1alpha1.EngineRocksDB, "1Gi", "", "")
 	for _, tc := range []struct{ had, want string }{
 		{"0", "341Mi"}, {"300Mi", "341Mi"},
 		{"512Mi", "512Mi"}, // half of the volume, the former default
 		{"900Mi", "341Mi"}, // the spec used to set a quota
 	} {
-		if got := Keep(s, bytesOf(tc.had).Value(), bytesOf("341Mi").Value()); got != bytesOf(tc.want).Value() {
-			t.Errorf("had %s: %s, want %s", tc.had, sized(got), tc.want)
+		if got := PreserveQuota(s, bytesOf(tc.had).Value(), bytesOf("341Mi").Value()); got != bytesOf(tc.want).Value() {
+			t.Errorf("had %s: %s, want %s", tc.had, formatBytes(got), tc.want)
 		}
 	}
 }
@@ -184,7 +184,7 @@ func TestMemoryEngineHasNoRocksDB(t *testing.T) {
 	}
 }
 
-func TestWhatCannotFitIsRefused(t *testing.T) {
+func TestOversizedSettingsAreRejected(t *testing.T) {
 	cache := spec(v1alpha1.EngineRocksDB, "10Gi", "1Gi", "")
 	cache.RocksDB = &v1alpha1.RocksDBSpec{Profile: v1alpha1.RocksDBCustom, BlockCacheSize: bytesOf("512Mi"), WriteBufferSize: bytesOf("64Mi")}
 	data := spec(v1alpha1.EngineMemory, "10Gi", "1000Mi", "")

@@ -24,14 +24,14 @@ import (
 //	KEYSPACE/keyspace.json   a keyspaceEntry
 //	KEYSPACE/snapshot.db     its snapshot, in the format that "metastore keyspace import" accepts
 const (
-	infoFile     = "keyspace.json"
-	maxInfoBytes = 16 << 20
+	keyspaceInfoFile     = "keyspace.json"
+	maxKeyspaceInfoBytes = 16 << 20
 	// tarOverheadBytes is an upper bound for the tar headers of both entries.
-	tarBytes = 8 << 10
+	tarOverheadBytes = 8 << 10
 )
 
 // keyspaceEntry describes a keyspace in the tar file.
-type keyspace struct {
+type keyspaceEntry struct {
 	Name              string `json:"name"`
 	ID                uint32 `json:"id"`
 	QuotaBytes        int64  `json:"quotaBytes"`
@@ -48,31 +48,31 @@ type keyspace struct {
 }
 
 // writeTo appends the keyspace's description and snapshot to a tar file.
-func (k *keyspace) pack(to *tar.Writer, snapshot *incoming) error {
+func (k *keyspaceEntry) writeTo(tw *tar.Writer, snapshot *snapshotStream) error {
 	b, err := json.Marshal(k)
 	if err == nil {
-		err = to.WriteHeader(&tar.Header{Name: k.Name + "/" + infoFile, Mode: 0o600, Size: int64(len(b))})
+		err = tw.WriteHeader(&tar.Header{Name: k.Name + "/" + keyspaceInfoFile, Mode: 0o600, Size: int64(len(b))})
 	}
 	if err == nil {
-		_, err = to.Write(b)
+		_, err = tw.Write(b)
 	}
 	if err == nil {
-		err = to.WriteHeader(&tar.Header{Name: k.Name + "/" + snapshotFile, Mode: 0o600, Size: snapshot.sizeBytes})
+		err = tw.WriteHeader(&tar.Header{Name: k.Name + "/" + snapshotFile, Mode: 0o600, Size: snapshot.sizeBytes})
 	}
 	if err == nil {
-		_, err = io.Copy(to, snapshot)
+		_, err = io.Copy(tw, snapshot)
 	}
 	return err
 }
 
 // extractKeyspaces extracts all non-default keyspaces of a backup into a new directory.
-func unpackKeyspaces(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, dir string) (all []keyspace, err error) {
-	return unpackSome(ctx, s, m, keys, dir, func(string) bool { return true })
+func extractKeyspaces(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, dir string) (all []keyspaceEntry, err error) {
+	return extractSelectedKeyspaces(ctx, s, m, keys, dir, func(string) bool { return true })
 }
 
 // extractSelectedKeyspaces reads and verifies all non-default keyspaces of a backup, and extracts those for
 // which wanted returns true.
-func unpackSome(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, dir string, wanted func(name string) bool) (all []keyspace, err error) {
+func extractSelectedKeyspaces(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, dir string, wanted func(name string) bool) (all []keyspaceEntry, err error) {
 	if m.Keyspaces.Count == 0 {
 		return nil, nil
 	}
@@ -83,44 +83,44 @@ func unpackSome(ctx context.Context, s destination.Store, m *Manifest, keys []ag
 	done := make(chan error)
 	go func() {
 		var err error
-		all, err = extract(archive, dir, wanted)
+		all, err = extractTar(archive, dir, wanted)
 		// Drain the pipe, so that a checksum mismatch is detected and takes precedence over other errors.
 		_, _ = io.Copy(io.Discard, archive)
 		done <- err
 	}()
-	damaged := unpack(ctx, s, m, m.keyspaces(), keys, w)
+	readErr := readObject(ctx, s, m, m.keyspacesObject(), keys, w)
 	_ = w.Close() // never fails
-	if err = <-done; damaged != nil {
-		err = damaged
+	if err = <-done; readErr != nil {
+		err = readErr
 	}
 	if err != nil {
 		return nil, err
 	}
 	if len(all) != m.Keyspaces.Count {
-		return nil, failure.Errorf(failure.Corrupt, "%s contains %d keyspaces, but the manifest lists %d", m.keyspaces().name, len(all), m.Keyspaces.Count)
+		return nil, failure.Errorf(failure.Corrupt, "%s contains %d keyspaces, but the manifest lists %d", m.keyspacesObject().name, len(all), m.Keyspaces.Count)
 	}
 	return all, nil
 }
 
 // extractTar returns all keyspaces in a tar file, and writes the snapshots of the wanted ones to files in
 // dir.
-func extract(r io.Reader, dir string, wanted func(name string) bool) (all []keyspace, err error) {
+func extractTar(r io.Reader, dir string, wanted func(name string) bool) (all []keyspaceEntry, err error) {
 	for archive := tar.NewReader(r); ; {
-		var k keyspace
+		var k keyspaceEntry
 		switch _, err := archive.Next(); {
 		case errors.Is(err, io.EOF):
 			return all, nil
 		case err != nil:
-			return nil, damagedArchive(err)
+			return nil, corruptTarError(err)
 		}
-		if err := json.NewDecoder(io.LimitReader(archive, maxInfoBytes)).Decode(&k); err != nil {
-			return nil, damagedArchive(err)
+		if err := json.NewDecoder(io.LimitReader(archive, maxKeyspaceInfoBytes)).Decode(&k); err != nil {
+			return nil, corruptTarError(err)
 		}
 		if err := state.CheckKeyspaceName(k.Name); err != nil {
-			return nil, damagedArchive(err)
+			return nil, corruptTarError(err)
 		}
 		if h, err := archive.Next(); err != nil || h.Name != k.Name+"/"+snapshotFile {
-			return nil, damagedArchive(fmt.Errorf("the snapshot of keyspace %s is missing: %w", k.Name, err))
+			return nil, corruptTarError(fmt.Errorf("the snapshot of keyspace %s is missing: %w", k.Name, err))
 		}
 		if !wanted(k.Name) {
 			all = append(all, k)
@@ -139,12 +139,12 @@ func extract(r io.Reader, dir string, wanted func(name string) bool) (all []keys
 	}
 }
 
-func damagedArchive(err error) error {
+func corruptTarError(err error) error {
 	return failure.Errorf(failure.Corrupt, "cannot read the keyspace archive: %w", err)
 }
 
 // toRestoredKeyspaces converts tar entries to the input of storage.Restore.
-func restored(all []keyspace) []storage.RestoredKeyspace {
+func toRestoredKeyspaces(all []keyspaceEntry) []storage.RestoredKeyspace {
 	out := make([]storage.RestoredKeyspace, len(all))
 	for i, k := range all {
 		out[i] = storage.RestoredKeyspace{File: k.file, Info: state.KeyspaceInfo{

@@ -17,19 +17,19 @@ import (
 )
 
 // ArchiverOptions configures the archiver: which cluster it reads, and where it writes the change archive.
-type FollowOptions struct {
+type ArchiverOptions struct {
 	Name    string
 	To      destination.Location
 	Members Members
 	Codec   Codec
 	// FlushInterval is the time between two segments, Retention the length of the recovery window, and
 	// BaseInterval the time between two base snapshots.
-	Every, Keep, FullEvery time.Duration
-	Logger                 *slog.Logger
+	FlushInterval, Retention, BaseInterval time.Duration
+	Logger                                 *slog.Logger
 }
 
 // NewArchiver validates the options and returns an archiver that reads from the given members.
-func NewArchiver(o FollowOptions) (*pitr.Archiver, error) {
+func NewArchiver(o ArchiverOptions) (*pitr.Archiver, error) {
 	c, err := o.config()
 	if err != nil {
 		return nil, err
@@ -37,12 +37,12 @@ func NewArchiver(o FollowOptions) (*pitr.Archiver, error) {
 	return pitr.NewArchiver(c), nil
 }
 
-func (o FollowOptions) config() (pitr.Config, error) {
+func (o ArchiverOptions) config() (pitr.Config, error) {
 	c := pitr.Config{
 		Archive: pitr.Archive{Name: o.Name}, Compression: o.Codec.Compression,
-		FlushInterval: o.Every, Retention: o.Keep, BaseInterval: o.FullEvery, Logger: o.Logger,
+		FlushInterval: o.FlushInterval, Retention: o.Retention, BaseInterval: o.BaseInterval, Logger: o.Logger,
 	}
-	err := errors.Join(checkName(o.Name), o.Members.validate(), o.Codec.validate(), o.checkTimes())
+	err := errors.Join(checkName(o.Name), o.Members.validate(), o.Codec.validate(), o.validateIntervals())
 	if err != nil {
 		return c, err
 	}
@@ -52,19 +52,19 @@ func (o FollowOptions) config() (pitr.Config, error) {
 	if c.Archive.Store, err = o.To.Open(); err != nil {
 		return c, err
 	}
-	members, err := newCluster(o.Members, o.Logger)
-	c.Source = &changeSource{cluster: members}
+	members, err := newMemberSelector(o.Members, o.Logger)
+	c.Source = &changeSource{selector: members}
 	return c, err
 }
 
-func (o FollowOptions) checkTimes() error {
+func (o ArchiverOptions) validateIntervals() error {
 	switch {
-	case o.Every < pitr.MinFlushInterval || o.Every > pitr.MaxFlushInterval:
-		return failure.Errorf(failure.InvalidArgument, "--every=%s is not valid: expected a duration between %s and %s", o.Every, pitr.MinFlushInterval, pitr.MaxFlushInterval)
-	case o.Keep < o.Every:
-		return failure.Errorf(failure.InvalidArgument, "--keep=%s is not valid: expected a duration of at least --every, for example 48h", o.Keep)
-	case o.FullEvery < o.Every:
-		return failure.Errorf(failure.InvalidArgument, "--full-every=%s is not valid: expected a duration of at least --every, for example 24h", o.FullEvery)
+	case o.FlushInterval < pitr.MinFlushInterval || o.FlushInterval > pitr.MaxFlushInterval:
+		return failure.Errorf(failure.InvalidArgument, "--every=%s is not valid: expected a duration between %s and %s", o.FlushInterval, pitr.MinFlushInterval, pitr.MaxFlushInterval)
+	case o.Retention < o.FlushInterval:
+		return failure.Errorf(failure.InvalidArgument, "--keep=%s is not valid: expected a duration of at least --every, for example 48h", o.Retention)
+	case o.BaseInterval < o.FlushInterval:
+		return failure.Errorf(failure.InvalidArgument, "--full-every=%s is not valid: expected a duration of at least --every, for example 24h", o.BaseInterval)
 	}
 	return nil
 }
@@ -74,42 +74,42 @@ const readTimeout = 10 * time.Second
 
 // changeSource implements pitr.Source. It reads from one member until a request fails.
 type changeSource struct {
-	cluster *cluster
+	selector *memberSelector
 	// member is nil while no member is selected.
-	source *source
+	member *sourceMember
 }
 
 // Read implements pitr.Source. After a failure, the next request goes to another member.
 func (c *changeSource) Read(ctx context.Context, request *metastorepb.ChangesRequest) (*metastorepb.ChangesResponse, error) {
-	if c.source == nil {
-		if config, err := c.cluster.members.TLS.ClientConfig(); err == nil { // reload the CA bundle, which may have been rotated
-			c.cluster.tls = config
+	if c.member == nil {
+		if config, err := c.selector.members.TLS.ClientConfig(); err == nil { // reload the CA bundle, which may have been rotated
+			c.selector.tls = config
 		}
-		s, err := c.cluster.nextRound(ctx)
+		s, err := c.selector.selectWithRetry(ctx)
 		if err != nil {
 			return nil, err
 		}
-		c.source = s
+		c.member = s
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	r, err := metastorepb.NewChangesClient(c.source.client.ActiveConnection()).Read(ctx, request, grpc.MaxCallRecvMsgSize(pitr.MaxSegmentBytes))
+	r, err := metastorepb.NewChangesClient(c.member.client.ActiveConnection()).Read(ctx, request, grpc.MaxCallRecvMsgSize(pitr.MaxSegmentBytes))
 	if err == nil {
-		clear(c.cluster.failed)
+		clear(c.selector.failed)
 		return r, nil
 	}
-	endpoint := c.source.endpoint
-	c.cluster.failed[endpoint] = true
+	endpoint := c.member.endpoint
+	c.selector.failed[endpoint] = true
 	c.Close()
 	if status.Code(err) == codes.Unimplemented {
 		return nil, failure.Errorf(failure.Unreachable, "%s does not serve a change feed: it runs etcd or an older version of MetaStore", endpoint)
 	}
-	return nil, failure.Errorf(memberReason(err), "%s: %w", endpoint, err)
+	return nil, failure.Errorf(memberFailureReason(err), "%s: %w", endpoint, err)
 }
 
 func (c *changeSource) Close() {
-	if c.source != nil {
-		_ = c.source.client.Close() // a close error does not affect the result
-		c.source = nil
+	if c.member != nil {
+		_ = c.member.client.Close() // a close error does not affect the result
+		c.member = nil
 	}
 }

@@ -9,16 +9,16 @@ import (
 )
 
 // A raw snapshot file gets the same checks from Verify as from Restore.
-func TestBareFileIsVerified(t *testing.T) {
+func TestVerifyRawSnapshot(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
+	endpoint, _ := startMember(t, 5)
 	dest := t.TempDir()
 	m := take(t, endpoint, "b", dest, func(o *TakeOptions) { o.Codec.Compression = CompressionNone })
-	whole := read(t, filepath.Join(dest, m.snapshot().name))
+	whole := read(t, filepath.Join(dest, m.snapshotObject().name))
 	verify := func(name string) (*Manifest, error) {
-		return Verify(t.Context(), VerifyOptions{Name: name, From: destination.Location{URL: dest}, EtcdSnapshot: true, Scratch: t.TempDir(), Logger: quiet})
+		return Verify(t.Context(), VerifyOptions{Name: name, From: destination.Location{URL: dest}, EtcdSnapshot: true, Scratch: t.TempDir(), Logger: discardLogger})
 	}
-	got, err := verify(m.snapshot().name)
+	got, err := verify(m.snapshotObject().name)
 	if err != nil || got.Revision != m.Revision || got.Verified != VerifiedChecksum {
 		t.Fatalf("%+v, %v; want revision %d", got, err, m.Revision)
 	}
@@ -32,6 +32,6 @@ func TestBareFileIsVerified(t *testing.T) {
 	wantReason(t, "a flipped bit", err, failure.Corrupt)
 	_, err = verify("none.db")
 	wantReason(t, "no file", err, failure.NotFound)
-	_, err = Verify(t.Context(), VerifyOptions{Name: "flipped.db", From: destination.Location{URL: dest}, EtcdSnapshot: true, RestoreTest: true, Logger: quiet})
+	_, err = Verify(t.Context(), VerifyOptions{Name: "flipped.db", From: destination.Location{URL: dest}, EtcdSnapshot: true, RestoreTest: true, Logger: discardLogger})
 	wantReason(t, "a restore test of it", err, failure.InvalidArgument)
 }

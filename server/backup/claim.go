@@ -14,7 +14,7 @@ import (
 )
 
 // lockPrefix, followed by a cluster ID, is the file name of a name lock.
-const claimPrefix = "taking-"
+const lockPrefix = "taking-"
 
 // acquireNameLock reserves the backup's name, so that two clusters that use the same name concurrently do not
 // mix their objects.
@@ -32,131 +32,131 @@ const claimPrefix = "taking-"
 //
 // If a retention policy prevents overwriting the earlier lock, the later process continues under that lock
 // and deletes nothing. Both processes may then finish, and the backup is that of one of them.
-func (t *taker) claim(ctx context.Context) error {
+func (t *backupWriter) acquireNameLock(ctx context.Context) error {
 	id := rand.Text()
-	earlier, err := t.to.Files(ctx, t.o.Name)
+	earlier, err := t.dest.Files(ctx, t.opts.Name)
 	if err != nil {
 		return err
 	}
-	t.claimed = path.Join(t.o.Name, claimPrefix+t.m.ClusterID)
-	if t.replaced, err = t.claimedBy(ctx); err != nil { // read the lock directly: the listing may be stale
+	t.lockName = path.Join(t.opts.Name, lockPrefix+t.manifest.ClusterID)
+	if t.previousLockContent, err = t.readLock(ctx); err != nil { // read the lock directly: the listing may be stale
 		return err
 	}
-	t.late = t.replaced != ""
+	t.requestsMayBeInFlight = t.previousLockContent != ""
 	var own ownership
-	own.addMarker(t.replaced)
+	own.addMarker(t.previousLockContent)
 	next := own // keep the old reservations, in case this process is killed before it deletes those files
-	if t.late || len(earlier) > 0 {
-		t.m.Attempt = id
+	if t.requestsMayBeInFlight || len(earlier) > 0 {
+		t.manifest.Attempt = id
 	} else {
-		next.reserve(t.m.snapshot().name, t.m.keyspaces().name, t.m.lastStep())
+		next.reserve(t.manifest.snapshotObject().name, t.manifest.keyspacesObject().name, t.manifest.commitMarkerName())
 	}
-	t.process = next.marker(t.m.ClusterID, id)
-	refused := t.storeClaim(ctx)
-	if failure.ReasonOf(refused) == failure.DestinationFull {
-		if err := t.makeRoom(ctx, earlier, own); err != nil {
+	t.lockContent = next.marker(t.manifest.ClusterID, id)
+	lockErr := t.writeLock(ctx)
+	if failure.ReasonOf(lockErr) == failure.DestinationFull {
+		if err := t.freeSpaceForLock(ctx, earlier, own); err != nil {
 			return err
 		}
-		refused = t.storeClaim(ctx)
+		lockErr = t.writeLock(ctx)
 	}
-	if refused != nil && (t.replaced == "" || failure.ReasonOf(refused) == failure.Unreachable) {
-		return refused
+	if lockErr != nil && (t.previousLockContent == "" || failure.ReasonOf(lockErr) == failure.Unreachable) {
+		return lockErr
 	}
-	files, err := t.to.Files(ctx, t.o.Name)
+	files, err := t.dest.Files(ctx, t.opts.Name)
 	if err != nil {
 		return err
 	}
-	if err := t.checkAlone(files); err != nil {
+	if err := t.checkNoConflict(files); err != nil {
 		return err
 	}
-	if err = refused; err == nil {
-		err = t.removeEarlier(ctx, earlier, own)
+	if err = lockErr; err == nil {
+		err = t.deleteEarlierAttempts(ctx, earlier, own)
 	}
 	if err != nil {
-		t.o.Logger.Warn("could not delete the files of an earlier attempt; they remain until the backup is deleted", "error", err)
+		t.opts.Logger.Warn("could not delete the files of an earlier attempt; they remain until the backup is deleted", "error", err)
 	}
 	return nil
 }
 
-func (t *taker) storeClaim(ctx context.Context) error {
-	return t.to.Put(ctx, t.claimed, bytes.NewReader([]byte(t.process)), maxManifestBytes)
+func (t *backupWriter) writeLock(ctx context.Context) error {
+	return t.dest.Put(ctx, t.lockName, bytes.NewReader([]byte(t.lockContent)), maxManifestBytes)
 }
 
 // freeSpaceForLock deletes the files of earlier attempts when the destination is too full to write the name
 // lock. It deletes their lock first, so that an earlier process that is still running notices and aborts.
-func (t *taker) makeRoom(ctx context.Context, earlier []string, own ownership) error {
-	if err := t.checkAlone(earlier); err != nil {
+func (t *backupWriter) freeSpaceForLock(ctx context.Context, earlier []string, own ownership) error {
+	if err := t.checkNoConflict(earlier); err != nil {
 		return err
 	}
-	if err := t.to.Delete(ctx, t.claimed); err != nil {
+	if err := t.dest.Delete(ctx, t.lockName); err != nil {
 		return err
 	}
-	t.replaced = ""
-	return t.removeEarlier(ctx, earlier, own)
+	t.previousLockContent = ""
+	return t.deleteEarlierAttempts(ctx, earlier, own)
 }
 
 // checkNoConflict returns an error if files contains a manifest or another cluster's name lock.
-func (t *taker) checkAlone(files []string) error {
+func (t *backupWriter) checkNoConflict(files []string) error {
 	for _, file := range files {
 		if file == manifestFile {
-			return failure.Errorf(failure.AlreadyExists, "backup %q was created in %s by another process in the meantime", t.o.Name, t.to)
+			return failure.Errorf(failure.AlreadyExists, "backup %q was created in %s by another process in the meantime", t.opts.Name, t.dest)
 		}
-		if other, ok := strings.CutPrefix(file, claimPrefix); ok && other != t.m.ClusterID && claimPattern.MatchString(file) {
+		if other, ok := strings.CutPrefix(file, lockPrefix); ok && other != t.manifest.ClusterID && lockPattern.MatchString(file) {
 			return failure.Errorf(failure.AlreadyExists, "cluster %s has already started backup %q in %s: use another name or prefix, "+
 				"or delete that backup if it is no longer running",
-				other, t.o.Name, t.to)
+				other, t.opts.Name, t.dest)
 		}
 	}
 	return nil
 }
 
 // readLock returns the content of the name lock, or "" if the lock does not exist.
-func (t *taker) claimedBy(ctx context.Context) (string, error) {
-	return readMarker(ctx, t.to, t.claimed)
+func (t *backupWriter) readLock(ctx context.Context) (string, error) {
+	return readMarker(ctx, t.dest, t.lockName)
 }
 
 // holdsLock reports whether this process may continue, given the content of the name lock. It may continue if
 // it wrote that content, or if that is the content it tried to replace: some object stores refuse to
 // overwrite an object, or return the old version for a while.
-func (t *taker) mayGoOn(by string) bool {
-	return by == t.process || by != "" && by == t.replaced
+func (t *backupWriter) holdsLock(content string) bool {
+	return content == t.lockContent || content != "" && content == t.previousLockContent
 }
 
 // checkLock returns an error if this process has lost the name lock, because another process is taking, has
 // completed, or has deleted the backup.
-func (t *taker) checkClaim(ctx context.Context) error {
-	by, err := t.claimedBy(ctx)
-	if err != nil || t.mayGoOn(by) {
+func (t *backupWriter) checkLock(ctx context.Context) error {
+	content, err := t.readLock(ctx)
+	if err != nil || t.holdsLock(content) {
 		return err
 	}
-	if _, err := t.existing(ctx); err != nil {
+	if _, err := t.checkNotExists(ctx); err != nil {
 		return err
 	}
-	return failure.Errorf(failure.Failed, "aborting because another process has started to take or delete backup %q in %s", t.o.Name, t.to)
+	return failure.Errorf(failure.Failed, "aborting because another process has started to take or delete backup %q in %s", t.opts.Name, t.dest)
 }
 
 // checkBeforePublish is called just before an object becomes visible. In addition to checking the lock, it
 // fails if a complete backup exists, whose objects must not be overwritten.
-func (t *taker) checkStored(ctx context.Context) error {
-	if err := t.checkClaim(ctx); err != nil {
+func (t *backupWriter) checkBeforePublish(ctx context.Context) error {
+	if err := t.checkLock(ctx); err != nil {
 		return err
 	}
-	if _, err := t.existing(ctx); err != nil {
+	if _, err := t.checkNotExists(ctx); err != nil {
 		return err
 	}
-	t.late = true
+	t.requestsMayBeInFlight = true
 	return nil
 }
 
 // writeReceipt records the checksum of an object without an attempt ID, before the object becomes visible;
 // see ownership.
-func (t *taker) storeReceipt(ctx context.Context, object, sha256 string) error {
-	receipt := path.Join(t.o.Name, receiptPrefix+sha256)
-	if t.m.Attempt != "" || slices.Contains(t.receipts, receipt) {
+func (t *backupWriter) writeReceipt(ctx context.Context, object, sha256 string) error {
+	receipt := path.Join(t.opts.Name, receiptPrefix+sha256)
+	if t.manifest.Attempt != "" || slices.Contains(t.receipts, receipt) {
 		return nil
 	}
 	t.receipts, t.published = append(t.receipts, receipt), append(t.published, path.Base(object))
-	return t.to.Put(ctx, receipt, strings.NewReader(t.process), maxManifestBytes)
+	return t.dest.Put(ctx, receipt, strings.NewReader(t.lockContent), maxManifestBytes)
 }
 
 // guardedReader calls check when r reaches EOF, and returns the error of check instead of EOF. The
@@ -178,14 +178,14 @@ func (g *guardedReader) Read(b []byte) (int, error) {
 
 // releaseNameLock deletes the name lock, unless the lock is still needed to prove ownership of files left by
 // an earlier process.
-func (t *taker) unclaim(ctx context.Context) error {
-	if t.claimed == "" {
+func (t *backupWriter) releaseNameLock(ctx context.Context) error {
+	if t.lockName == "" {
 		return nil
 	}
-	if own := new(ownership); own.addMarker(t.replaced) {
-		files, err := t.to.Files(ctx, t.o.Name)
+	if own := new(ownership); own.addMarker(t.previousLockContent) {
+		files, err := t.dest.Files(ctx, t.opts.Name)
 		if err == nil {
-			err = own.prove(ctx, t.to, t.o.Name, files)
+			err = own.prove(ctx, t.dest, t.opts.Name, files)
 		}
 		if err != nil || slices.ContainsFunc(files, func(file string) bool {
 			attempt, ok := own.attemptOf(file)
@@ -194,17 +194,17 @@ func (t *taker) unclaim(ctx context.Context) error {
 			return err
 		}
 	}
-	return t.to.Delete(ctx, t.claimed)
+	return t.dest.Delete(ctx, t.lockName)
 }
 
 // checkLockOwner returns an error unless an incomplete backup has a name lock of the given cluster, and of no
 // other cluster.
-func checkClaims(claims []string, clusterID string) error {
-	if len(claims) == 0 {
+func checkLockOwner(locks []string, clusterID string) error {
+	if len(locks) == 0 {
 		return failure.Errorf(failure.WrongCluster, "cannot determine which cluster wrote these files: there is neither a manifest nor a name lock")
 	}
-	for _, file := range claims {
-		if err := failure.CheckCluster(strings.TrimPrefix(file, claimPrefix), clusterID); err != nil {
+	for _, file := range locks {
+		if err := failure.CheckCluster(strings.TrimPrefix(file, lockPrefix), clusterID); err != nil {
 			return err
 		}
 	}

@@ -17,8 +17,8 @@ import (
 // other fails and leaves no files.
 func TestTwoClustersWithOneName(t *testing.T) {
 	t.Parallel()
-	first, _ := serve(t, 10)
-	second, _ := serve(t, 20)
+	first, _ := startMember(t, 10)
+	second, _ := startMember(t, 20)
 	for range 20 {
 		dest := t.TempDir()
 		done := make(chan *Manifest, 2)
@@ -39,36 +39,36 @@ func TestTwoClustersWithOneName(t *testing.T) {
 			t.Fatalf("both clusters have a backup under one name: %+v, %+v", all[0], all[1])
 		}
 		if len(all) == 0 {
-			if left := names(t, dest); len(left) > 0 {
+			if left := listDir(t, dest); len(left) > 0 {
 				t.Errorf("no backup is done, and %v is left", left)
 			}
 			continue
 		}
-		got, err := Verify(t.Context(), VerifyOptions{Name: "ns/c/b", From: destination.Location{URL: dest}, Logger: quiet})
+		got, err := Verify(t.Context(), VerifyOptions{Name: "ns/c/b", From: destination.Location{URL: dest}, Logger: discardLogger})
 		if err != nil || got.ClusterID != all[0].ClusterID {
 			t.Fatalf("the backup of cluster %s is done, stored is %+v: %v", all[0].ClusterID, got, err)
 		}
-		if left := names(t, filepath.Join(dest, "ns", "c", "b")); len(left) != 2 {
+		if left := listDir(t, filepath.Join(dest, "ns", "c", "b")); len(left) != 2 {
 			t.Errorf("beside the backup there is something else: %v", left)
 		}
 	}
 }
 
 // killingStore simulates a process that is killed when it writes a given file, and so never cleans up.
-type interrupted struct {
+type killingStore struct {
 	destination.Store
 	at     string
 	killed bool
 }
 
-func (i *interrupted) Put(ctx context.Context, name string, r io.Reader, most int64) error {
+func (i *killingStore) Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error {
 	if i.killed = i.killed || strings.Contains(name, i.at); i.killed {
 		return failure.Errorf(failure.Failed, "killed")
 	}
-	return i.Store.Put(ctx, name, r, most)
+	return i.Store.Put(ctx, name, r, maxBytes)
 }
 
-func (i *interrupted) Delete(ctx context.Context, name string) error {
+func (i *killingStore) Delete(ctx context.Context, name string) error {
 	if i.killed {
 		return nil
 	}
@@ -76,32 +76,32 @@ func (i *interrupted) Delete(ctx context.Context, name string) error {
 }
 
 // takeAndKill starts the backup "b" in a process that is killed when it writes the given file.
-func kill(t *testing.T, endpoint, dest, at string) *taker {
+func takeAndKill(t *testing.T, endpoint, dest, at string) *backupWriter {
 	t.Helper()
-	k, err := newTaker(takeOptions(t, endpoint, "b", dest))
+	k, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 	if err != nil {
 		t.Fatal(err)
 	}
-	k.scratch = &scratch{dir: t.TempDir()}
-	k.to = &interrupted{Store: k.to, at: at}
+	k.scratch = &scratchDir{dir: t.TempDir()}
+	k.dest = &killingStore{Store: k.dest, at: at}
 	wantReason(t, "killed", k.take(t.Context()), failure.Failed)
 	return k
 }
 
 // A cluster can retake its own killed backup. Another cluster leaves the files alone until they are deleted.
-func TestClaimOfAKilledBackup(t *testing.T) {
+func TestNameLockOfKilledBackup(t *testing.T) {
 	t.Parallel()
-	first, _ := serve(t, 10)
-	second, _ := serve(t, 20)
+	first, _ := startMember(t, 10)
+	second, _ := startMember(t, 20)
 	dest := t.TempDir()
-	kill(t, first, dest, manifestFile)
+	takeAndKill(t, first, dest, manifestFile)
 	_, err := Take(t.Context(), takeOptions(t, second, "b", dest))
 	wantReason(t, "another cluster's backup", err, failure.AlreadyExists)
 	take(t, first, "b", dest, nil)
 	if err := Delete(t.Context(), "b", destination.Location{URL: dest}, ""); err != nil {
 		t.Fatal(err)
 	}
-	kill(t, first, dest, manifestFile)
+	takeAndKill(t, first, dest, manifestFile)
 	if err := Delete(t.Context(), "b", destination.Location{URL: dest}, ""); err != nil {
 		t.Fatal(err)
 	}
@@ -112,28 +112,28 @@ func TestClaimOfAKilledBackup(t *testing.T) {
 // a complete one.
 func TestDeletionOfAnIncompleteBackup(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
+	endpoint, _ := startMember(t, 10)
 	dest := t.TempDir()
-	kill(t, endpoint, dest, lastStepFile)
-	if err := DeleteIncomplete(t.Context(), "b", destination.Location{URL: dest}, ""); err != nil || len(names(t, dest)) > 0 {
-		t.Errorf("%v is left: %v", names(t, dest), err)
+	takeAndKill(t, endpoint, dest, commitMarkerFile)
+	if err := DeleteIncomplete(t.Context(), "b", destination.Location{URL: dest}, ""); err != nil || len(listDir(t, dest)) > 0 {
+		t.Errorf("%v is left: %v", listDir(t, dest), err)
 	}
 	take(t, endpoint, "b", dest, nil)
 	wantReason(t, "a complete backup", DeleteIncomplete(t.Context(), "b", destination.Location{URL: dest}, ""), failure.AlreadyExists)
-	verifies(t, "after the refusal", dest)
+	wantVerified(t, "after the refusal", dest)
 }
 
 // hookStore runs a hook before or after an object is written.
-type meanwhile struct {
+type hookStore struct {
 	destination.Store
 	before, after func(name string)
 }
 
-func (m meanwhile) Put(ctx context.Context, name string, r io.Reader, most int64) error {
+func (m hookStore) Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error {
 	if m.before != nil {
 		m.before(name)
 	}
-	err := m.Store.Put(ctx, name, r, most)
+	err := m.Store.Put(ctx, name, r, maxBytes)
 	if m.after != nil {
 		m.after(name)
 	}
@@ -144,14 +144,14 @@ func (m meanwhile) Put(ctx context.Context, name string, r io.Reader, most int64
 // first.
 func TestSecondProcessIsFaster(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
+	endpoint, _ := startMember(t, 10)
 	dest := t.TempDir()
-	k, err := newTaker(takeOptions(t, endpoint, "b", dest))
+	k, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var stored *Manifest
-	k.to = meanwhile{Store: k.to, before: func(name string) {
+	k.dest = hookStore{Store: k.dest, before: func(name string) {
 		if strings.Contains(name, snapshotFile) {
 			stored = take(t, endpoint, "b", dest, nil)
 		}
@@ -161,42 +161,42 @@ func TestSecondProcessIsFaster(t *testing.T) {
 	if m == nil || stored == nil || m.Sum != stored.Sum {
 		t.Errorf("the first process returns %+v, stored is %+v", m, stored)
 	}
-	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: dest}, Logger: quiet}); err != nil {
+	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
 		t.Error(err)
 	}
 }
 
 // As above, but the first process continues when the second has only replaced the snapshot. The first process
 // must neither write a manifest for that snapshot nor delete it.
-func TestSecondProcessIsInTheMidst(t *testing.T) {
+func TestSecondProcessStillRunning(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
+	endpoint, _ := startMember(t, 10)
 	dest := t.TempDir()
-	k, err := newTaker(takeOptions(t, endpoint, "b", dest))
+	k, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var left []string
-	k.to = meanwhile{Store: k.to, after: func(name string) {
+	k.dest = hookStore{Store: k.dest, after: func(name string) {
 		if !strings.Contains(name, snapshotFile) {
 			return
 		}
-		second, err := newTaker(takeOptions(t, endpoint, "b", dest))
+		second, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 		if err != nil {
 			t.Fatal(err)
 		}
-		second.to = &interrupted{Store: second.to, at: lastStepFile}
+		second.dest = &killingStore{Store: second.dest, at: commitMarkerFile}
 		_, err = second.run(t.Context())
 		wantReason(t, "the second process", err, failure.Failed)
-		left = names(t, filepath.Join(dest, "b"))
+		left = listDir(t, filepath.Join(dest, "b"))
 	}}
 	_, err = k.run(t.Context())
 	wantReason(t, "the first process", err, failure.Failed)
-	if now := names(t, filepath.Join(dest, "b")); !slices.Equal(now, left) || len(now) != 2 {
+	if now := listDir(t, filepath.Join(dest, "b")); !slices.Equal(now, left) || len(now) != 2 {
 		t.Errorf("the second process has stored %v, and %v is there", left, now)
 	}
 	take(t, endpoint, "b", dest, nil)
-	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: dest}, Logger: quiet}); err != nil {
+	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
 		t.Error(err)
 	}
 }
@@ -204,14 +204,14 @@ func TestSecondProcessIsInTheMidst(t *testing.T) {
 // Two clusters share a directory, because older operators did not give each backup its own.
 func TestDeletionOfAnotherClustersBackup(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
+	endpoint, _ := startMember(t, 10)
 	dest := t.TempDir()
 	from, own := destination.Location{URL: dest}, take(t, endpoint, "b", dest, nil).ClusterID
 	expect := func(what, clusterID string, want failure.Reason) {
 		t.Helper()
-		before := names(t, dest)
+		before := listDir(t, dest)
 		wantReason(t, what, Delete(t.Context(), "b", from, clusterID), want)
-		if now := names(t, dest); !slices.Equal(now, before) {
+		if now := listDir(t, dest); !slices.Equal(now, before) {
 			t.Errorf("%s: %v is left of %v", what, now, before)
 		}
 	}
@@ -225,19 +225,19 @@ func TestDeletionOfAnotherClustersBackup(t *testing.T) {
 	}
 	expect("without a manifest", own, failure.WrongCluster)
 	write(t, manifest, whole)
-	if err := Delete(t.Context(), "b", from, own); err != nil || len(names(t, dest)) > 0 {
-		t.Errorf("its own: %v, and %v is left", err, names(t, dest))
+	if err := Delete(t.Context(), "b", from, own); err != nil || len(listDir(t, dest)) > 0 {
+		t.Errorf("its own: %v, and %v is left", err, listDir(t, dest))
 	}
 	expect("none", own, failure.NotFound)
 }
 
 // failingDeleteStore deletes a few objects and then becomes unreachable.
-type failing struct {
+type failingDeleteStore struct {
 	destination.Store
 	drops int
 }
 
-func (f *failing) Delete(ctx context.Context, name string) error {
+func (f *failingDeleteStore) Delete(ctx context.Context, name string) error {
 	if f.drops--; f.drops < 0 {
 		return failure.Errorf(failure.Unreachable, "no answer")
 	}
@@ -247,28 +247,28 @@ func (f *failing) Delete(ctx context.Context, name string) error {
 // An interrupted deletion can be retried, but only for the cluster that took the backup.
 func TestInterruptedDeletion(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
+	endpoint, _ := startMember(t, 10)
 	for drops := range 3 {
 		dest := t.TempDir()
 		from, own := destination.Location{URL: dest}, take(t, endpoint, "b", dest, nil).ClusterID
-		err := remove(t.Context(), &failing{openDir(t, dest), drops}, "b", own)
+		err := deleteBackup(t.Context(), &failingDeleteStore{openDir(t, dest), drops}, "b", own)
 		wantReason(t, "interrupted", err, failure.Unreachable)
-		left := names(t, filepath.Join(dest, "b"))
+		left := listDir(t, filepath.Join(dest, "b"))
 		if len(left) != 3-drops {
 			t.Errorf("%v is left after %d objects are gone", left, drops)
 		}
 		wantReason(t, "by another cluster", Delete(t.Context(), "b", from, "abc"), failure.WrongCluster)
-		if err := Delete(t.Context(), "b", from, strings.ToUpper(own)); err != nil || len(names(t, dest)) > 0 {
+		if err := Delete(t.Context(), "b", from, strings.ToUpper(own)); err != nil || len(listDir(t, dest)) > 0 {
 			t.Errorf("%v cannot be deleted: %v", left, err)
 		}
 	}
 }
 
 // lostResponseStore writes the manifest but loses the response.
-type deaf struct{ destination.Store }
+type lostResponseStore struct{ destination.Store }
 
-func (d deaf) Put(ctx context.Context, name string, r io.Reader, most int64) error {
-	err := d.Store.Put(ctx, name, r, most)
+func (d lostResponseStore) Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error {
+	err := d.Store.Put(ctx, name, r, maxBytes)
 	if err == nil && strings.HasSuffix(name, manifestFile) {
 		return failure.Errorf(failure.Unreachable, "no answer")
 	}
@@ -278,16 +278,16 @@ func (d deaf) Put(ctx context.Context, name string, r io.Reader, most int64) err
 // A complete backup is kept even if the process that took it never learns that the commit succeeded.
 func TestCompleteBackupStays(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
+	endpoint, _ := startMember(t, 10)
 	dest := t.TempDir()
-	k, err := newTaker(takeOptions(t, endpoint, "b", dest))
+	k, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 	if err != nil {
 		t.Fatal(err)
 	}
-	k.scratch = &scratch{dir: t.TempDir()}
-	k.to = deaf{k.to}
+	k.scratch = &scratchDir{dir: t.TempDir()}
+	k.dest = lostResponseStore{k.dest}
 	wantReason(t, "without an answer", k.take(t.Context()), failure.Unreachable)
-	if err := k.takeBack(t.Context()); err != nil {
+	if err := k.cleanUp(t.Context()); err != nil {
 		t.Error(err)
 	}
 	m, err := Take(t.Context(), takeOptions(t, endpoint, "b", dest))
@@ -295,7 +295,7 @@ func TestCompleteBackupStays(t *testing.T) {
 	if m == nil {
 		t.Error("the backup does not say that it is complete")
 	}
-	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: dest}, Logger: quiet}); err != nil {
+	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
 		t.Error(err)
 	}
 }

@@ -66,15 +66,15 @@ func (c Codec) identities() ([]age.Identity, error) {
 }
 
 // digestReader computes the length and SHA-256 of the data that is read through it.
-type digest struct {
+type digestReader struct {
 	r     io.Reader
 	sum   hash.Hash
 	bytes int64
 }
 
-func newDigest(r io.Reader) *digest { return &digest{r: r, sum: sha256.New()} }
+func newDigestReader(r io.Reader) *digestReader { return &digestReader{r: r, sum: sha256.New()} }
 
-func (d *digest) Read(b []byte) (int, error) {
+func (d *digestReader) Read(b []byte) (int, error) {
 	n, err := d.r.Read(b)
 	d.sum.Write(b[:n]) // never fails
 	d.bytes += int64(n)
@@ -83,35 +83,35 @@ func (d *digest) Read(b []byte) (int, error) {
 
 const (
 	// digestReader.copyTo uses chunkBuffers buffers of chunkBytes each.
-	pieceBytes = 1 << 20
-	pieces     = 4
+	chunkBytes   = 1 << 20
+	chunkBuffers = 4
 )
 
 // copyTo copies the remaining data to w, while a separate goroutine hashes the chunks already written.
 // Multiple buffers keep the two from waiting for each other after every chunk.
-func (d *digest) copyTo(w io.Writer) error {
-	written, spare := make(chan []byte, pieces), make(chan []byte, pieces)
-	for range pieces {
-		spare <- make([]byte, pieceBytes)
+func (d *digestReader) copyTo(w io.Writer) error {
+	written, spare := make(chan []byte, chunkBuffers), make(chan []byte, chunkBuffers)
+	for range chunkBuffers {
+		spare <- make([]byte, chunkBytes)
 	}
-	summed := make(chan struct{})
+	hashed := make(chan struct{})
 	go func() {
-		defer close(summed)
+		defer close(hashed)
 		for b := range written {
 			d.sum.Write(b) // never fails
-			spare <- b[:pieceBytes]
+			spare <- b[:chunkBytes]
 		}
 	}()
 	defer func() {
 		close(written)
-		<-summed
+		<-hashed
 	}()
 	for {
 		b := <-spare
 		n, err := io.ReadFull(d.r, b)
 		d.bytes += int64(n)
-		if _, failed := w.Write(b[:n]); failed != nil {
-			return failed
+		if _, writeErr := w.Write(b[:n]); writeErr != nil {
+			return writeErr
 		}
 		written <- b[:n]
 		if err == io.EOF || err == io.ErrUnexpectedEOF {
@@ -123,25 +123,25 @@ func (d *digest) copyTo(w io.Writer) error {
 	}
 }
 
-func (d *digest) hex() string { return hex.EncodeToString(d.sum.Sum(nil)) }
+func (d *digestReader) hex() string { return hex.EncodeToString(d.sum.Sum(nil)) }
 
 // producerPipe is the read end of a pipe that a goroutine writes to. Close stops the goroutine and waits for
 // it.
-type piped struct {
+type producerPipe struct {
 	*io.PipeReader
 	done chan struct{}
 }
 
-func (p *piped) Close() error {
+func (p *producerPipe) Close() error {
 	err := p.PipeReader.Close()
 	<-p.done
 	return err
 }
 
 // newProducerPipe runs write in a goroutine and returns a reader of its output.
-func pipe(write func(io.Writer) error) io.ReadCloser {
+func newProducerPipe(write func(io.Writer) error) io.ReadCloser {
 	pr, pw := io.Pipe()
-	p := &piped{PipeReader: pr, done: make(chan struct{})}
+	p := &producerPipe{PipeReader: pr, done: make(chan struct{})}
 	go func() {
 		defer close(p.done)
 		buffer := bufio.NewWriterSize(pw, codec.BufferBytes)
@@ -155,12 +155,12 @@ func pipe(write func(io.Writer) error) io.ReadCloser {
 }
 
 // encode returns a reader of the contents of r, compressed and then encrypted.
-func encode(r io.Reader, compression string, to []age.Recipient) io.ReadCloser {
-	return pipe(func(w io.Writer) error { return codec.Encode(w, r, compression, to) })
+func encode(r io.Reader, compression string, recipients []age.Recipient) io.ReadCloser {
+	return newProducerPipe(func(w io.Writer) error { return codec.Encode(w, r, compression, recipients) })
 }
 
 // checkIdentities returns an error if the backup is encrypted and no age identity was provided.
-func checkKeys(m *Manifest, keys []age.Identity) error {
+func checkIdentities(m *Manifest, keys []age.Identity) error {
 	if m.Encryption == EncryptionAge && len(keys) == 0 {
 		return failure.Errorf(failure.WrongKey, "backup %q is encrypted: specify --age-identity-file", m.Name)
 	}
@@ -169,14 +169,14 @@ func checkKeys(m *Manifest, keys []age.Identity) error {
 
 // readObject downloads and decodes an object of a backup, and writes the result to w. A nil error means that
 // sizes and checksums match the manifest. After an error, the output must be discarded.
-func unpack(ctx context.Context, s destination.Store, m *Manifest, o object, keys []age.Identity, w io.Writer) error {
+func readObject(ctx context.Context, s destination.Store, m *Manifest, o object, keys []age.Identity, w io.Writer) error {
 	r, err := openObject(ctx, s, m, o)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = r.Close() }() // read-only
 	source := destination.NewSourceReader(ctx, r)
-	stored := newDigest(source)
+	stored := newDigestReader(source)
 	target := &targetWriter{w: w}
 	plain, err := decodeAll(stored, m, o, keys, target)
 	switch {
@@ -187,8 +187,8 @@ func unpack(ctx context.Context, s destination.Store, m *Manifest, o object, key
 	}
 	// Drain the stream to complete the checksum of the stored bytes. A mismatch with the manifest means
 	// corruption, and takes precedence over any decoder error.
-	if _, drained := io.Copy(io.Discard, stored); drained != nil {
-		return failure.WithReason(failure.Unreachable, fmt.Errorf("read %s: %w", o.name, drained))
+	if _, drainErr := io.Copy(io.Discard, stored); drainErr != nil {
+		return failure.WithReason(failure.Unreachable, fmt.Errorf("read %s: %w", o.name, drainErr))
 	}
 	if sum := stored.hex(); stored.bytes != o.storedBytes || sum != o.storedSHA256 {
 		return failure.Errorf(failure.Corrupt, "%s is corrupt: its SHA-256 is %s, but the manifest has %s", o.name, sum, o.storedSHA256)
@@ -222,14 +222,14 @@ func openObject(ctx context.Context, s destination.Store, m *Manifest, o object)
 	return r, nil
 }
 
-func decodeAll(stored io.Reader, m *Manifest, o object, keys []age.Identity, w io.Writer) (*digest, error) {
+func decodeAll(stored io.Reader, m *Manifest, o object, keys []age.Identity, w io.Writer) (*digestReader, error) {
 	r, err := codec.Decode(bufio.NewReaderSize(stored, codec.BufferBytes), m.Compression, m.Encryption, keys)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = r.Close() }() // only releases the decoder
 	// Reading one byte more than the manifest lists is enough to detect excess data.
-	plain := newDigest(io.LimitReader(r, o.bytes+1))
+	plain := newDigestReader(io.LimitReader(r, o.bytes+1))
 	return plain, plain.copyTo(w)
 }
 
@@ -249,7 +249,7 @@ func (t *targetWriter) Write(b []byte) (int, error) {
 }
 
 // copyRaw copies a raw snapshot file, which has no manifest, to w.
-func copyBare(ctx context.Context, r io.Reader, w io.Writer) error {
+func copyRaw(ctx context.Context, r io.Reader, w io.Writer) error {
 	source, target := destination.NewSourceReader(ctx, r), &targetWriter{w: w}
 	_, err := io.CopyBuffer(target, source, make([]byte, codec.BufferBytes))
 	if err != nil && target.err == nil {

@@ -17,39 +17,39 @@ import (
 // replacement has started. An upload that started earlier may still arrive. An object store with conditional
 // writes rejects it. In other object stores, the objects that this manifest describes still exist; see
 // deleteEarlierAttempts.
-const completeTimeout = 2 * time.Minute
+const commitTimeout = 2 * time.Minute
 
 // commit writes the manifest, which makes the backup visible. From then on, the backup may be the only copy
 // of the data. commit therefore checks both before and after that all objects exist, in case the backup is
 // being deleted concurrently.
-func (t *taker) complete(ctx context.Context) error {
-	t.m.Format = t.m.format()
-	b, err := t.m.encode()
+func (t *backupWriter) commit(ctx context.Context) error {
+	t.manifest.Format = t.manifest.minFormat()
+	b, err := t.manifest.encode()
 	if err != nil {
 		return failure.WithReason(failure.Failed, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, completeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
-	if err := t.to.Put(ctx, t.m.lastStep(), bytes.NewReader([]byte(t.process)), maxManifestBytes); err != nil {
+	if err := t.dest.Put(ctx, t.manifest.commitMarkerName(), bytes.NewReader([]byte(t.lockContent)), maxManifestBytes); err != nil {
 		return err
 	}
-	if err := t.checkClaim(ctx); err != nil {
-		return errors.Join(err, t.to.Delete(ctx, t.m.lastStep()))
+	if err := t.checkLock(ctx); err != nil {
+		return errors.Join(err, t.dest.Delete(ctx, t.manifest.commitMarkerName()))
 	}
-	if err := checkObjects(ctx, t.to, &t.m); err != nil {
+	if err := checkObjects(ctx, t.dest, &t.manifest); err != nil {
 		return fmt.Errorf("check the objects before writing the manifest: %w", err)
 	}
-	manifest := path.Join(t.o.Name, manifestFile)
-	err = t.to.Put(ctx, manifest, bytes.NewReader(b), int64(len(b)))
+	manifest := path.Join(t.opts.Name, manifestFile)
+	err = t.dest.Put(ctx, manifest, bytes.NewReader(b), int64(len(b)))
 	if err == nil {
-		if lost := checkObjects(ctx, t.to, &t.m); failure.ReasonOf(lost) == failure.Corrupt {
-			return errors.Join(failure.Errorf(failure.Failed, "the backup was deleted while it was being taken: %w", lost), t.to.Delete(ctx, manifest))
+		if checkErr := checkObjects(ctx, t.dest, &t.manifest); failure.ReasonOf(checkErr) == failure.Corrupt {
+			return errors.Join(failure.Errorf(failure.Failed, "the backup was deleted while it was being taken: %w", checkErr), t.dest.Delete(ctx, manifest))
 		}
 		return nil
 	}
-	t.unanswered = failure.ReasonOf(err) == failure.Unreachable || ctx.Err() != nil
+	t.commitUncertain = failure.ReasonOf(err) == failure.Unreachable || ctx.Err() != nil
 	if failure.ReasonOf(err) == failure.AlreadyExists { // the manifest may be ours, if the response to an earlier request was lost
-		if m, _ := readManifest(ctx, t.to, t.o.Name, ""); m != nil && m.Sum == t.m.Sum {
+		if m, _ := readManifest(ctx, t.dest, t.opts.Name, ""); m != nil && m.Sum == t.manifest.Sum {
 			return nil
 		}
 	}

@@ -15,60 +15,60 @@ import (
 )
 
 // wantVerified verifies the whole backup "b".
-func verifies(t *testing.T, what, dest string) {
+func wantVerified(t *testing.T, what, dest string) {
 	t.Helper()
-	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: dest}, Logger: quiet}); err != nil {
+	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
 		t.Errorf("%s: %v", what, err)
 	}
 }
 
 // recordingStore records the objects that a process writes.
-type recorded struct {
+type recordingStore struct {
 	destination.Store
 	puts map[string][]byte
 }
 
-func (r recorded) Put(ctx context.Context, name string, from io.Reader, most int64) error {
+func (r recordingStore) Put(ctx context.Context, name string, from io.Reader, maxBytes int64) error {
 	b, err := io.ReadAll(from)
 	if err != nil {
 		return err
 	}
 	r.puts[name] = b
-	return r.Store.Put(ctx, name, bytes.NewReader(b), most)
+	return r.Store.Put(ctx, name, bytes.NewReader(b), maxBytes)
 }
 
 // A process is killed or fails, and its successor completes the backup. Delayed put and delete requests from
 // the first process then reach the object store.
 func TestLateRequestsOfAReplacedProcess(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
+	endpoint, _ := startMember(t, 10)
 	for _, killed := range []bool{true, false} {
 		dest := t.TempDir()
 		s := openDir(t, dest)
-		first, err := newTaker(takeOptions(t, endpoint, "b", dest))
+		first, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 		if err != nil {
 			t.Fatal(err)
 		}
-		late := recorded{refusing{s, manifestFile}, map[string][]byte{}}
-		first.to = late
+		late := recordingStore{rejectingStore{s, manifestFile}, map[string][]byte{}}
+		first.dest = late
 		if killed {
-			first.scratch = &scratch{dir: t.TempDir()}
+			first.scratch = &scratchDir{dir: t.TempDir()}
 			err = first.take(t.Context())
 		} else {
 			_, err = first.run(t.Context())
 		}
 		wantReason(t, "the first process", err, failure.AccessDenied)
-		between, err := newTaker(takeOptions(t, endpoint, "b", dest))
+		between, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 		if err != nil {
 			t.Fatal(err)
 		}
-		between.to = refusing{s, snapshotFile}
+		between.dest = rejectingStore{s, snapshotFile}
 		_, err = between.run(t.Context())
 		wantReason(t, "a process that stores no object", err, failure.AccessDenied)
 
 		m := take(t, endpoint, "b", dest, nil)
-		if m.Format != attemptFormat || m.snapshot().name == first.m.snapshot().name {
-			t.Errorf("the second process stores %s in format %d", m.snapshot().name, m.Format)
+		if m.Format != attemptFormat || m.snapshotObject().name == first.manifest.snapshotObject().name {
+			t.Errorf("the second process stores %s in format %d", m.snapshotObject().name, m.Format)
 		}
 		for name, b := range late.puts {
 			if path.Base(name) == manifestFile {
@@ -77,79 +77,79 @@ func TestLateRequestsOfAReplacedProcess(t *testing.T) {
 			if err := s.Put(t.Context(), name, bytes.NewReader(append(b, "late"...)), 0); err != nil {
 				t.Fatal(err)
 			}
-			verifies(t, "after a late "+name, dest)
+			wantVerified(t, "after a late "+name, dest)
 		}
-		first.to = s
-		if err := first.removeOwn(t.Context()); err != nil {
+		first.dest = s
+		if err := first.deleteOwnObjects(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		verifies(t, "after a late removal", dest)
-		if err := Delete(t.Context(), "b", destination.Location{URL: dest}, ""); err != nil || len(names(t, dest)) > 0 {
-			t.Errorf("the deletion leaves %v: %v", names(t, dest), err)
+		wantVerified(t, "after a late removal", dest)
+		if err := Delete(t.Context(), "b", destination.Location{URL: dest}, ""); err != nil || len(listDir(t, dest)) > 0 {
+			t.Errorf("the deletion leaves %v: %v", listDir(t, dest), err)
 		}
 	}
 }
 
 // rejectingStore rejects writes of certain files.
-type refusing struct {
+type rejectingStore struct {
 	destination.Store
 	file string
 }
 
-func (r refusing) Put(ctx context.Context, name string, from io.Reader, most int64) error {
+func (r rejectingStore) Put(ctx context.Context, name string, from io.Reader, maxBytes int64) error {
 	if strings.Contains(name, r.file) {
 		return failure.Errorf(failure.AccessDenied, "refused")
 	}
-	return r.Store.Put(ctx, name, from, most)
+	return r.Store.Put(ctx, name, from, maxBytes)
 }
 
 // Each process deletes the files left by killed predecessors.
 func TestLeftoversOfKilledProcesses(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
+	endpoint, _ := startMember(t, 10)
 	dest := t.TempDir()
 	for _, want := range []int{3, 2, 2} { // a snapshot and the name lock; only the first process needs a receipt
-		kill(t, endpoint, dest, lastStepFile)
-		if left := names(t, filepath.Join(dest, "b")); len(left) != want {
+		takeAndKill(t, endpoint, dest, commitMarkerFile)
+		if left := listDir(t, filepath.Join(dest, "b")); len(left) != want {
 			t.Errorf("%v is left", left)
 		}
 	}
 	take(t, endpoint, "b", dest, nil)
-	if left := names(t, filepath.Join(dest, "b")); len(left) != 2 { // a snapshot and the manifest
+	if left := listDir(t, filepath.Join(dest, "b")); len(left) != 2 { // a snapshot and the manifest
 		t.Errorf("%v is left beside the backup", left)
 	}
-	verifies(t, "after killed processes", dest)
+	wantVerified(t, "after killed processes", dest)
 }
 
 // A process has passed its final lock check and is writing its manifest when another process starts. The
 // second process must not delete the objects of the now complete backup.
-func TestNextProcessBeginsInTheLastStep(t *testing.T) {
+func TestNextProcessStartsDuringCommit(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
+	endpoint, _ := startMember(t, 10)
 	dest := t.TempDir()
-	k, err := newTaker(takeOptions(t, endpoint, "b", dest))
+	k, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 	if err != nil {
 		t.Fatal(err)
 	}
-	k.to = meanwhile{Store: k.to, before: func(name string) {
+	k.dest = hookStore{Store: k.dest, before: func(name string) {
 		if path.Base(name) == manifestFile {
-			kill(t, endpoint, dest, lastStepFile)
+			takeAndKill(t, endpoint, dest, commitMarkerFile)
 		}
 	}}
 	if _, err := k.run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	verifies(t, "after the other process", dest)
+	wantVerified(t, "after the other process", dest)
 }
 
 // A backup that is deleted while it is being taken ends up either complete or absent.
 func TestDeletionOfARunningBackup(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
-	for _, step := range []string{snapshotFile, lastStepFile, manifestFile} {
+	endpoint, _ := startMember(t, 10)
+	for _, step := range []string{snapshotFile, commitMarkerFile, manifestFile} {
 		for _, after := range []bool{false, true} {
 			dest := t.TempDir()
-			k, err := newTaker(takeOptions(t, endpoint, "b", dest))
+			k, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -161,26 +161,26 @@ func TestDeletionOfARunningBackup(t *testing.T) {
 				}
 			}
 			if after {
-				k.to = meanwhile{Store: k.to, after: remove}
+				k.dest = hookStore{Store: k.dest, after: remove}
 			} else {
-				k.to = meanwhile{Store: k.to, before: remove}
+				k.dest = hookStore{Store: k.dest, before: remove}
 			}
 			_, err = k.run(t.Context())
 			wantReason(t, "deleted at "+step, err, failure.Failed, failure.Corrupt)
-			if left := names(t, dest); len(left) > 0 {
-				t.Errorf("deleted at %s: %v is left", step, names(t, filepath.Join(dest, "b")))
+			if left := listDir(t, dest); len(left) > 0 {
+				t.Errorf("deleted at %s: %v is left", step, listDir(t, filepath.Join(dest, "b")))
 			}
 		}
 	}
 }
 
 // commitOnDeleteStore writes a manifest at the moment the snapshot is deleted.
-type completing struct {
+type commitOnDeleteStore struct {
 	destination.Store
 	manifest []byte
 }
 
-func (c completing) Delete(ctx context.Context, name string) error {
+func (c commitOnDeleteStore) Delete(ctx context.Context, name string) error {
 	if strings.Contains(name, snapshotFile) {
 		if err := c.Put(ctx, "b/"+manifestFile, bytes.NewReader(c.manifest), 0); err != nil {
 			return err
@@ -192,19 +192,19 @@ func (c completing) Delete(ctx context.Context, name string) error {
 // A backup is committed while it is being deleted.
 func TestDeletionOfABackupThatBecomesComplete(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
+	endpoint, _ := startMember(t, 10)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
-	s := completing{openDir(t, dest), read(t, filepath.Join(dest, "b", manifestFile))}
-	if err := remove(t.Context(), s, "b", ""); err != nil || len(names(t, dest)) > 0 {
-		t.Errorf("the deletion leaves %v: %v", names(t, dest), err)
+	s := commitOnDeleteStore{openDir(t, dest), read(t, filepath.Join(dest, "b", manifestFile))}
+	if err := deleteBackup(t.Context(), s, "b", ""); err != nil || len(listDir(t, dest)) > 0 {
+		t.Errorf("the deletion leaves %v: %v", listDir(t, dest), err)
 	}
 }
 
 // unreachableReadStore is unreachable when a snapshot is read.
-type silent struct{ destination.Store }
+type unreachableReadStore struct{ destination.Store }
 
-func (s silent) Open(ctx context.Context, name string) (io.ReadCloser, int64, error) {
+func (s unreachableReadStore) Open(ctx context.Context, name string) (io.ReadCloser, int64, error) {
 	if strings.Contains(name, snapshotFile) {
 		return nil, 0, failure.Errorf(failure.Unreachable, "no answer")
 	}
@@ -214,14 +214,14 @@ func (s silent) Open(ctx context.Context, name string) (io.ReadCloser, int64, er
 // A backup whose snapshot is missing is neither committed nor reported as complete.
 func TestLostObject(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
+	endpoint, _ := startMember(t, 10)
 	dest := t.TempDir()
-	k, err := newTaker(takeOptions(t, endpoint, "b", dest))
+	k, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 	if err != nil {
 		t.Fatal(err)
 	}
-	inner := k.to
-	k.to = meanwhile{Store: inner, after: func(name string) {
+	inner := k.dest
+	k.dest = hookStore{Store: inner, after: func(name string) {
 		if strings.Contains(name, snapshotFile) {
 			if err := inner.Delete(t.Context(), name); err != nil {
 				t.Fatal(err)
@@ -230,15 +230,15 @@ func TestLostObject(t *testing.T) {
 	}}
 	_, err = k.run(t.Context())
 	wantReason(t, "without its snapshot", err, failure.Corrupt)
-	if left := names(t, filepath.Join(dest, "b")); !slices.Equal(left, []string{"taking-" + k.m.ClusterID}) {
+	if left := listDir(t, filepath.Join(dest, "b")); !slices.Equal(left, []string{"taking-" + k.manifest.ClusterID}) {
 		t.Errorf("%v is left", left)
 	}
 
 	m := take(t, endpoint, "b", dest, nil)
-	k.to = silent{inner}
+	k.dest = unreachableReadStore{inner}
 	_, err = k.run(t.Context())
 	wantReason(t, "again, while the storage does not answer", err, failure.Unreachable)
-	if err := inner.Delete(t.Context(), m.snapshot().name); err != nil {
+	if err := inner.Delete(t.Context(), m.snapshotObject().name); err != nil {
 		t.Fatal(err)
 	}
 	m, err = Take(t.Context(), takeOptions(t, endpoint, "b", dest))
@@ -248,14 +248,14 @@ func TestLostObject(t *testing.T) {
 }
 
 // delayedCommitStore writes the manifest long after the request has timed out.
-type slow struct {
+type delayedCommitStore struct {
 	destination.Store
 	manifest *[]byte
 }
 
-func (s slow) Put(ctx context.Context, name string, r io.Reader, most int64) error {
+func (s delayedCommitStore) Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error {
 	if path.Base(name) != manifestFile {
-		return s.Store.Put(ctx, name, r, most)
+		return s.Store.Put(ctx, name, r, maxBytes)
 	}
 	var err error
 	if *s.manifest, err = io.ReadAll(r); err != nil {
@@ -267,35 +267,35 @@ func (s slow) Put(ctx context.Context, name string, r io.Reader, most int64) err
 // If the outcome of the manifest upload is unknown, the objects that it describes are kept.
 func TestLateManifest(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
+	endpoint, _ := startMember(t, 10)
 	dest := t.TempDir()
-	k, err := newTaker(takeOptions(t, endpoint, "b", dest))
+	k, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var manifest []byte
-	k.to = slow{k.to, &manifest}
+	k.dest = delayedCommitStore{k.dest, &manifest}
 	_, err = k.run(t.Context())
 	wantReason(t, "without an answer", err, failure.Unreachable)
 	write(t, filepath.Join(dest, "b", manifestFile), manifest)
-	verifies(t, "after the late manifest", dest)
-	if left := names(t, filepath.Join(dest, "b")); !slices.Contains(left, "taking-"+k.m.ClusterID) {
+	wantVerified(t, "after the late manifest", dest)
+	if left := listDir(t, filepath.Join(dest, "b")); !slices.Contains(left, "taking-"+k.manifest.ClusterID) {
 		t.Errorf("only %v is left, so the next process takes the same names", left)
 	}
 }
 
 // Another process completes the backup, and the object store is unreachable when this process checks it. The
 // next attempt reports the complete backup.
-func TestOwnBackupBehindAnError(t *testing.T) {
+func TestExistingBackupFoundAfterTransientError(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
+	endpoint, _ := startMember(t, 10)
 	dest := t.TempDir()
-	k, err := newTaker(takeOptions(t, endpoint, "b", dest))
+	k, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var stored *Manifest
-	k.to = silent{meanwhile{Store: k.to, before: func(name string) {
+	k.dest = unreachableReadStore{hookStore{Store: k.dest, before: func(name string) {
 		if strings.Contains(name, "taking-") {
 			stored = take(t, endpoint, "b", dest, nil)
 		}

@@ -11,18 +11,18 @@ import (
 )
 
 // corruptibleBackup is a backup whose bytes a test modifies.
-type damaged struct {
+type corruptibleBackup struct {
 	name, dest, artifact, archive, manifest string
 	keys                                    Codec
 }
 
 // backupsForAllCodecs returns small backups of the same data, one per combination of compression and
 // encryption.
-func kinds(t *testing.T) []damaged {
-	endpoint, client := serve(t, 5)
+func backupsForAllCodecs(t *testing.T) []corruptibleBackup {
+	endpoint, client := startMember(t, 5)
 	addKeyspace(t, endpoint, client, "tenant", 5)
-	recipients, identity := newKey(t)
-	var all []damaged
+	recipients, identity := newAgeKey(t)
+	var all []corruptibleBackup
 	for _, codec := range []Codec{
 		{Compression: CompressionZstd},
 		{Compression: CompressionZstd, RecipientsFile: recipients, IdentityFile: identity},
@@ -30,28 +30,28 @@ func kinds(t *testing.T) []damaged {
 	} {
 		dest := t.TempDir()
 		m := take(t, endpoint, "b", dest, func(o *TakeOptions) { o.Codec = codec })
-		all = append(all, damaged{
-			name: filepath.Ext(m.snapshot().name), dest: dest, keys: codec,
-			artifact: filepath.Join(dest, m.snapshot().name),
-			archive:  filepath.Join(dest, m.keyspaces().name), manifest: filepath.Join(dest, "b", manifestFile),
+		all = append(all, corruptibleBackup{
+			name: filepath.Ext(m.snapshotObject().name), dest: dest, keys: codec,
+			artifact: filepath.Join(dest, m.snapshotObject().name),
+			archive:  filepath.Join(dest, m.keyspacesObject().name), manifest: filepath.Join(dest, "b", manifestFile),
 		})
 	}
 	return all
 }
 
-func (d damaged) verify(t *testing.T) error {
-	_, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: d.dest}, Codec: d.keys, Logger: quiet})
+func (d corruptibleBackup) verify(t *testing.T) error {
+	_, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: d.dest}, Codec: d.keys, Logger: discardLogger})
 	return err
 }
 
 // wantNotRestored checks that a restore fails without modifying anything.
-func (d damaged) wantNotRestored(t *testing.T, what string) {
+func (d corruptibleBackup) wantNotRestored(t *testing.T, what string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "data")
 	if _, err := Restore(t.Context(), restoreOptions("b", d.dest, dir)); err == nil {
 		t.Errorf("%s is restored", what)
 	}
-	if left := names(t, filepath.Dir(dir)); len(left) > 0 {
+	if left := listDir(t, filepath.Dir(dir)); len(left) > 0 {
 		t.Errorf("%s: the restore leaves %v", what, left)
 	}
 }
@@ -69,7 +69,7 @@ func TestSoakEveryFlippedBitIsFound(t *testing.T) {
 
 // testFlippedBits flips about the given number of bits in each file, one at a time.
 func testFlippedBits(t *testing.T, flips int) {
-	for _, d := range kinds(t) {
+	for _, d := range backupsForAllCodecs(t) {
 		t.Run(d.name, func(t *testing.T) {
 			if err := d.verify(t); err != nil {
 				t.Fatal(err)
@@ -84,7 +84,7 @@ func testFlippedBits(t *testing.T, flips int) {
 	}
 }
 
-func (d damaged) flipBits(t *testing.T, file string, flips int) {
+func (d corruptibleBackup) flipBits(t *testing.T, file string, flips int) {
 	t.Helper()
 	good := read(t, file)
 	step := max(len(good)*8/flips, 1) | 1 // odd, so that the bit position within the byte varies
@@ -121,7 +121,7 @@ func TestSoakTruncatedIsFound(t *testing.T) {
 // testTruncated truncates each object at the given number of lengths, and the manifest at every
 // manifestStepBytes.
 func testTruncated(t *testing.T, lengths, manifestStepBytes int) {
-	for _, d := range kinds(t) {
+	for _, d := range backupsForAllCodecs(t) {
 		for _, file := range []string{d.artifact, d.archive} {
 			good := read(t, file)
 			for n := 0; n < len(good); n += len(good)/lengths + 1 {

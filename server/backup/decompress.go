@@ -45,7 +45,7 @@ func decompress(ctx context.Context, file string, tempDir func() (string, error)
 }
 
 // replaceTempPath rewrites an error about a temporary copy so that it names the user's source instead.
-func nameSource(err error, temp string, from destination.Store, name string) error {
+func replaceTempPath(err error, temp string, from destination.Store, name string) error {
 	if err == nil || !strings.Contains(err.Error(), temp+":") {
 		return err
 	}

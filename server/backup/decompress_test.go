@@ -15,7 +15,7 @@ import (
 )
 
 // A raw snapshot file may be compressed.
-func TestCompressedBareSnapshot(t *testing.T) {
+func TestCompressedRawSnapshot(t *testing.T) {
 	t.Parallel()
 	content, err := os.ReadFile("../cmd/metastore/testdata/etcd-v3.6.16.db.gz")
 	if err != nil {
@@ -30,9 +30,9 @@ func TestCompressedBareSnapshot(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(from.URL, name), stored, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, verifyErr := Verify(t.Context(), VerifyOptions{Name: name, From: from, EtcdSnapshot: true, Scratch: t.TempDir(), Logger: quiet})
-		o := RestoreOptions{Name: name, From: from, EtcdSnapshot: true, Member: config.Default(), Logger: quiet}
-		o.Member.StorageEngine, o.Member.DataDir, o.Member.Logger = config.EngineMemory, filepath.Join(t.TempDir(), "data"), quiet
+		_, verifyErr := Verify(t.Context(), VerifyOptions{Name: name, From: from, EtcdSnapshot: true, Scratch: t.TempDir(), Logger: discardLogger})
+		o := RestoreOptions{Name: name, From: from, EtcdSnapshot: true, Member: config.Default(), Logger: discardLogger}
+		o.Member.StorageEngine, o.Member.DataDir, o.Member.Logger = config.EngineMemory, filepath.Join(t.TempDir(), "data"), discardLogger
 		_, restoreErr := Restore(t.Context(), o)
 		for _, err := range []error{verifyErr, restoreErr} {
 			if (err == nil) != (want == "") || err != nil && failure.ReasonOf(err) != want {
@@ -54,7 +54,7 @@ func TestErrorNamesCompressedFile(t *testing.T) {
 	file := filepath.Join(o.From.URL, o.Name)
 	write(t, file, b.Bytes())
 	_, restoreErr := Restore(t.Context(), o)
-	_, verifyErr := Verify(t.Context(), VerifyOptions{Name: o.Name, From: o.From, EtcdSnapshot: true, Scratch: t.TempDir(), Logger: quiet})
+	_, verifyErr := Verify(t.Context(), VerifyOptions{Name: o.Name, From: o.From, EtcdSnapshot: true, Scratch: t.TempDir(), Logger: discardLogger})
 	for _, err := range []error{restoreErr, verifyErr} {
 		if failure.ReasonOf(err) != failure.Corrupt || !strings.Contains(err.Error(), file) {
 			t.Errorf("the error does not name %s: %v", file, err)

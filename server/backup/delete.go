@@ -32,7 +32,7 @@ func Delete(ctx context.Context, name string, from destination.Location, cluster
 			return err
 		}
 	}
-	return remove(ctx, s, name, clusterID)
+	return deleteBackup(ctx, s, name, clusterID)
 }
 
 // DeleteIncomplete deletes the files of an incomplete backup. If the backup is complete, it is kept and
@@ -53,17 +53,17 @@ func DeleteIncomplete(ctx context.Context, name string, from destination.Locatio
 	if failure.ReasonOf(err) != failure.NotFound {
 		return err
 	}
-	return remove(ctx, s, name, clusterID)
+	return deleteBackup(ctx, s, name, clusterID)
 }
 
 // deleteBackup deletes the files of a backup that MetaStore provably wrote. The proof of ownership is deleted
 // last, so that an interrupted deletion can be retried.
-func remove(ctx context.Context, s destination.Store, name, clusterID string) error {
+func deleteBackup(ctx context.Context, s destination.Store, name, clusterID string) error {
 	if err := s.Check(ctx, true); err != nil {
 		return err
 	}
-	own, claims, err := beginDeletion(ctx, s, name, clusterID)
-	if err != nil || !own.marked {
+	own, locks, err := beginDeletion(ctx, s, name, clusterID)
+	if err != nil || !own.hasProof {
 		return err
 	}
 	files, err := s.Files(ctx, name)
@@ -73,10 +73,10 @@ func remove(ctx context.Context, s destination.Store, name, clusterID string) er
 	if err := own.prove(ctx, s, name, files); err != nil {
 		return err
 	}
-	if err := removeObjects(ctx, s, name, files, own.owns); err != nil {
+	if err := deleteObjects(ctx, s, name, files, own.owns); err != nil {
 		return err
 	}
-	for _, file := range append([]string{manifestFile}, claims...) { // another process may have written a manifest in the meantime
+	for _, file := range append([]string{manifestFile}, locks...) { // another process may have written a manifest in the meantime
 		if err := s.Delete(ctx, path.Join(name, file)); err != nil {
 			return err
 		}
@@ -90,45 +90,45 @@ func remove(ctx context.Context, s destination.Store, name, clusterID string) er
 // For a complete backup, beginDeletion replaces the manifest with a name lock, which hides the backup but
 // still proves ownership of its objects. If the destination rejects the lock, the manifest remains as the
 // proof.
-func beginDeletion(ctx context.Context, s destination.Store, name, clusterID string) (own ownership, claims []string, err error) {
-	m, missing := readManifest(ctx, s, name, clusterID)
-	switch reason := failure.ReasonOf(missing); {
+func beginDeletion(ctx context.Context, s destination.Store, name, clusterID string) (own ownership, locks []string, err error) {
+	m, manifestErr := readManifest(ctx, s, name, clusterID)
+	switch reason := failure.ReasonOf(manifestErr); {
 	case reason == failure.Corrupt || reason == failure.NewerFormat:
 		if clusterID != "" {
 			reason = failure.WrongCluster
 		}
-		return own, nil, failure.Errorf(reason, "nothing was deleted: cannot identify the files of %q in %s without a valid manifest: %w", name, s, missing)
-	case missing != nil && reason != failure.NotFound:
-		return own, nil, missing
+		return own, nil, failure.Errorf(reason, "nothing was deleted: cannot identify the files of %q in %s without a valid manifest: %w", name, s, manifestErr)
+	case manifestErr != nil && reason != failure.NotFound:
+		return own, nil, manifestErr
 	}
 	files, err := s.Files(ctx, name)
 	if err != nil {
 		return own, nil, err
 	}
-	own, claims, err = readOwnership(ctx, s, name, files)
+	own, locks, err = readOwnership(ctx, s, name, files)
 	switch {
-	case err != nil, missing != nil && clusterID == "":
-		return own, claims, err
-	case missing != nil && len(files) == 0:
-		return own, nil, missing
-	case missing != nil:
-		return own, claims, checkClaims(claims, clusterID)
+	case err != nil, manifestErr != nil && clusterID == "":
+		return own, locks, err
+	case manifestErr != nil && len(files) == 0:
+		return own, nil, manifestErr
+	case manifestErr != nil:
+		return own, locks, checkLockOwner(locks, clusterID)
 	}
 	for _, o := range m.objects() {
-		own.reserve(o.name, sized(o.name, o.storedBytes))
+		own.reserve(o.name, sizeEntry(o.name, o.storedBytes))
 		own.proven = append(own.proven, path.Base(o.name))
 	}
-	claim := claimPrefix + m.ClusterID
+	lockFileName := lockPrefix + m.ClusterID
 	content := own.marker("deleted", rand.Text()) // a new ID, so that a process started after an earlier deletion notices this one
-	err = s.Put(ctx, path.Join(name, claim), bytes.NewReader([]byte(content)), maxManifestBytes)
+	err = s.Put(ctx, path.Join(name, lockFileName), bytes.NewReader([]byte(content)), maxManifestBytes)
 	if reason := failure.ReasonOf(err); reason == failure.DestinationFull || reason == failure.AccessDenied {
-		return own, claims, nil
+		return own, locks, nil
 	}
 	if err != nil {
 		return own, nil, err
 	}
-	if !slices.Contains(claims, claim) {
-		claims = append(claims, claim)
+	if !slices.Contains(locks, lockFileName) {
+		locks = append(locks, lockFileName)
 	}
-	return own, claims, s.Delete(ctx, path.Join(name, manifestFile))
+	return own, locks, s.Delete(ctx, path.Join(name, manifestFile))
 }

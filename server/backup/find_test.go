@@ -13,11 +13,11 @@ import (
 // there are several.
 func TestShortNames(t *testing.T) {
 	t.Parallel()
-	first, _ := serve(t, 1)
-	second, _ := serve(t, 2)
+	first, _ := startMember(t, 1)
+	second, _ := startMember(t, 2)
 	dest := t.TempDir()
 	verify := func(name, clusterID string) (*Manifest, error) {
-		return Verify(t.Context(), VerifyOptions{Name: name, From: destination.Location{URL: dest}, ClusterID: clusterID, Logger: quiet})
+		return Verify(t.Context(), VerifyOptions{Name: name, From: destination.Location{URL: dest}, ClusterID: clusterID, Logger: discardLogger})
 	}
 	a := take(t, first, "apps/store/b/1", dest, nil)
 	a.Verified = VerifiedChecksum // set by Verify

@@ -43,17 +43,17 @@ func changeRandomly(t *testing.T, r *rand.Rand, c *clientv3.Client) {
 }
 
 // Every recovery point is restored exactly, regardless of archiver restarts, base snapshots and compactions.
-func TestEachMomentIsRestored(t *testing.T) {
+func TestEachPointIsRestored(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	r, dest := rand.New(rand.NewPCG(seed, 1)), t.TempDir()
-	endpoint, client := serve(t, 5)
+	endpoint, client := startMember(t, 5)
 	clients := map[string]*clientv3.Client{"": client}
-	o := followOptions(dest, Members{Endpoints: []string{endpoint}})
-	recipients, identity := newKey(t)
-	o.FullEvery, o.Codec.RecipientsFile = 5*time.Second, recipients
-	f := follow(t, o)
+	o := archiverOptions(dest, Members{Endpoints: []string{endpoint}})
+	recipients, identity := newAgeKey(t)
+	o.BaseInterval, o.Codec.RecipientsFile = 5*time.Second, recipients
+	f := startArchiver(t, o)
 	want := map[time.Time]map[string]string{}
 	for i := range 16 {
 		switch i {
@@ -69,10 +69,10 @@ func TestEachMomentIsRestored(t *testing.T) {
 				for range r.IntN(5) {
 					changeRandomly(t, r, c)
 				}
-				keys[name] = keysOf(t, c)
+				keys[name] = currentKeys(t, c)
 			}
 		}
-		want[f.moment()] = keys
+		want[f.nextPoint()] = keys
 		if r.IntN(2) == 0 {
 			must(t)(nil, f.Flush(t.Context()))
 			if r.IntN(2) == 0 && i < 8 { // members hold back compaction for only a few archivers
@@ -81,19 +81,19 @@ func TestEachMomentIsRestored(t *testing.T) {
 		}
 	}
 	must(t)(nil, f.Flush(t.Context()))
-	if s := f.Status(); s.Gaps != 0 || !s.Whole {
+	if s := f.Status(); s.Gaps != 0 || !s.BaseComplete {
 		t.Errorf("the status is %+v", s)
 	}
 	for moment, keys := range want {
-		wantMoment(t, dest, func(o *RestoreOptions) {
+		wantPoint(t, dest, func(o *RestoreOptions) {
 			o.Until.Time, o.Codec.IdentityFile = moment.Add(500*time.Millisecond), identity
 		}, moment, keys)
 	}
-	_, _, err := restoreUntil(t, dest, at(pitr.Target{Latest: true}), nil)
+	_, _, err := restoreUntil(t, dest, withTarget(pitr.Target{Latest: true}), nil)
 	wantReason(t, "without the key", err, failure.WrongKey)
 	for _, key := range []string{"", identity} {
-		done, err := VerifyChanges(t.Context(), VerifyOptions{Name: "all", From: o.To, Codec: Codec{IdentityFile: key}, Logger: quiet})
-		if err != nil || len(done.Spans) != 1 || !done.Spans[0].Until.Equal(f.Until) {
+		done, err := VerifyArchive(t.Context(), VerifyOptions{Name: "all", From: o.To, Codec: Codec{IdentityFile: key}, Logger: discardLogger})
+		if err != nil || len(done.Windows) != 1 || !done.Windows[0].Until.Equal(f.Until) {
 			t.Errorf("with the key %q, verify says %+v, %v; want one span until %s", key, done, err, f.Until)
 		}
 	}
@@ -101,24 +101,24 @@ func TestEachMomentIsRestored(t *testing.T) {
 
 func TestRestoreToARevision(t *testing.T) {
 	t.Parallel()
-	endpoint, client := serve(t, 1)
+	endpoint, client := startMember(t, 1)
 	a, dest := addKeyspace(t, endpoint, client, "a", 2), t.TempDir()
-	f := follow(t, followOptions(dest, Members{Endpoints: []string{endpoint}}))
-	first, before := f.stored(), keysOf(t, client)
-	byRev := map[int64]string{3: keysOf(t, a)}
+	f := startArchiver(t, archiverOptions(dest, Members{Endpoints: []string{endpoint}}))
+	first, before := f.flushedPoint(), currentKeys(t, client)
+	byRev := map[int64]string{3: currentKeys(t, a)}
 	for rev := int64(4); rev <= 6; rev++ {
 		must(t)(a.Txn(t.Context()).Then(clientv3.OpPut(fmt.Sprint("n", rev), "v"), clientv3.OpDelete(fmt.Sprint("n", rev-1))).Commit())
 		must(t)(client.Put(t.Context(), "other", fmt.Sprint(rev)))
-		byRev[rev] = keysOf(t, a)
+		byRev[rev] = currentKeys(t, a)
 	}
-	second := f.stored()
+	second := f.flushedPoint()
 	of := func(rev int64) func(*RestoreOptions) {
 		return func(o *RestoreOptions) { o.Until.Revision, o.Keyspace = rev, "a" }
 	}
 	for rev := int64(3); rev <= 5; rev++ {
-		wantMoment(t, dest, of(rev), first, map[string]string{"": before, "a": byRev[rev]})
+		wantPoint(t, dest, of(rev), first, map[string]string{"": before, "a": byRev[rev]})
 	}
-	wantMoment(t, dest, of(6), second, map[string]string{"": keysOf(t, client), "a": byRev[6]})
+	wantPoint(t, dest, of(6), second, map[string]string{"": currentKeys(t, client), "a": byRev[6]})
 	for rev, nearest := range map[int64]string{2: "nearest recovery points: revision 3", 7: "nearest recovery points: revision 6"} {
 		_, _, err := restoreUntil(t, dest, of(rev), nil)
 		if failure.ReasonOf(err) != failure.TargetUnreachable || !strings.HasSuffix(err.Error(), nearest) {
@@ -129,43 +129,43 @@ func TestRestoreToARevision(t *testing.T) {
 
 // A revision selects the last point at which the keyspace had it, so that other keyspaces lose as little as
 // possible. The printed flags select the same point after the archive has grown.
-func TestRevisionOfAQuietKeyspace(t *testing.T) {
+func TestRevisionOfIdleKeyspace(t *testing.T) {
 	t.Parallel()
-	endpoint, client := serve(t, 1)
+	endpoint, client := startMember(t, 1)
 	a, dest := addKeyspace(t, endpoint, client, "a", 1), t.TempDir()
-	f := follow(t, followOptions(dest, Members{Endpoints: []string{endpoint}}))
+	f := startArchiver(t, archiverOptions(dest, Members{Endpoints: []string{endpoint}}))
 	step := func() (time.Time, map[string]string) {
 		must(t)(a.Put(t.Context(), "order", f.clock.String()))
-		return f.stored(), map[string]string{"": keysOf(t, client), "a": keysOf(t, a)}
+		return f.flushedPoint(), map[string]string{"": currentKeys(t, client), "a": currentKeys(t, a)}
 	}
 	step()
 	pinned, pinnedKeys := step()
-	wantMoment(t, dest, at(pitr.Target{Revision: 2}), pinned, pinnedKeys)
+	wantPoint(t, dest, withTarget(pitr.Target{Revision: 2}), pinned, pinnedKeys)
 	last, lastKeys := step()
 	must(t)(client.Delete(t.Context(), "k0"))
 	step()
-	wantMoment(t, dest, at(pitr.Target{Revision: 2}), last, lastKeys)
-	wantMoment(t, dest, at(pitr.Target{Revision: 2, Time: pinned}), pinned, pinnedKeys)
-	_, _, err := restoreUntil(t, dest, at(pitr.Target{Revision: 3, Time: pinned}), nil)
+	wantPoint(t, dest, withTarget(pitr.Target{Revision: 2}), last, lastKeys)
+	wantPoint(t, dest, withTarget(pitr.Target{Revision: 2, Time: pinned}), pinned, pinnedKeys)
+	_, _, err := restoreUntil(t, dest, withTarget(pitr.Target{Revision: 3, Time: pinned}), nil)
 	wantReason(t, "a revision that came long after the time", err, failure.TargetUnreachable)
 }
 
-func TestMomentHasLeasesUsersAndSettings(t *testing.T) {
+func TestPointHasLeasesUsersAndSettings(t *testing.T) {
 	t.Parallel()
-	endpoint, client := serve(t, 0)
+	endpoint, client := startMember(t, 0)
 	a, dest := addKeyspace(t, endpoint, client, "a", 1), t.TempDir()
-	f := follow(t, followOptions(dest, Members{Endpoints: []string{endpoint}}))
-	f.moment()
+	f := startArchiver(t, archiverOptions(dest, Members{Endpoints: []string{endpoint}}))
+	f.nextPoint()
 	granted, err := a.Grant(t.Context(), 4000)
 	must(t)(nil, err)
 	must(t)(a.Put(t.Context(), "leased", "v", clientv3.WithLease(granted.ID)))
 	must(t)(a.RoleAdd(t.Context(), "kept"))
-	wanted := f.moment()
+	wanted := f.nextPoint()
 	must(t)(a.Revoke(t.Context(), granted.ID))
 	must(t)(a.RoleAdd(t.Context(), "later"))
-	f.stored()
+	f.flushedPoint()
 
-	_, _, err = restoreUntil(t, dest, at(pitr.Target{Time: wanted}), func(m *state.Machine) {
+	_, _, err = restoreUntil(t, dest, withTarget(pitr.Target{Time: wanted}), func(m *state.Machine) {
 		k, id := m.Find("a"), lease.ID(granted.ID)
 		l, _ := k.Leases().Lookup(id)
 		got := fmt.Sprintf("%d %s %v %d", l.TTLSeconds, k.LeaseKeys(id), k.Auth().RoleNames(), k.Info().Settings.QuotaBytes>>30)
@@ -174,7 +174,7 @@ func TestMomentHasLeasesUsersAndSettings(t *testing.T) {
 		}
 	})
 	must(t)(nil, err)
-	done, err := VerifyChanges(t.Context(), VerifyOptions{Name: "all", From: destination.Location{URL: dest}, RestoreTest: true, Scratch: t.TempDir(), Logger: quiet})
+	done, err := VerifyArchive(t.Context(), VerifyOptions{Name: "all", From: destination.Location{URL: dest}, RestoreTest: true, Scratch: t.TempDir(), Logger: discardLogger})
 	if err != nil || done.Manifest.Verified != VerifiedRestoreTest || done.Manifest.Keyspaces.Count != 1 {
 		t.Errorf("the restore test: %+v, %v", done, err)
 	}
@@ -184,33 +184,33 @@ func TestMomentHasLeasesUsersAndSettings(t *testing.T) {
 // Points before and after the gap can be restored.
 func TestGap(t *testing.T) {
 	t.Parallel()
-	endpoint, client := serve(t, 3)
+	endpoint, client := startMember(t, 3)
 	dest := t.TempDir()
-	o := followOptions(dest, Members{Endpoints: []string{endpoint}})
-	f := follow(t, o)
-	before, oldKeys := f.stored(), keysOf(t, client)
+	o := archiverOptions(dest, Members{Endpoints: []string{endpoint}})
+	f := startArchiver(t, o)
+	before, oldKeys := f.flushedPoint(), currentKeys(t, client)
 	must(t)(client.Delete(t.Context(), "k0"))
 	put, err := client.Put(t.Context(), "k1", "new")
 	must(t)(nil, err)
-	f.moment() // so that the member holds back no compaction
+	f.nextPoint() // so that the member holds back no compaction
 	must(t)(client.Compact(t.Context(), put.Header.Revision))
 	must(t)(client.Defragment(t.Context(), endpoint)) // waits for the compaction to finish
 
 	f.clock = f.clock.Add(time.Hour - time.Minute)
 	f.start(o)
-	after := f.stored()
+	after := f.flushedPoint()
 	if f.start(o); f.Status().Gaps != 1 {
 		t.Errorf("the status is %+v, want one gap", f.Status())
 	}
-	wantMoment(t, dest, at(pitr.Target{Time: before.Add(pitr.MaxPointDistance)}), before, map[string]string{"": oldKeys})
-	wantMoment(t, dest, at(pitr.Target{Latest: true}), after, map[string]string{"": keysOf(t, client)})
+	wantPoint(t, dest, withTarget(pitr.Target{Time: before.Add(pitr.MaxPointDistance)}), before, map[string]string{"": oldKeys})
+	wantPoint(t, dest, withTarget(pitr.Target{Latest: true}), after, map[string]string{"": currentKeys(t, client)})
 	berlin := time.FixedZone("", 3600)
 	for wanted, nearest := range map[time.Time]string{
 		longAgo.Add(-time.Minute):                      "nearest recovery points: 2020-01-02T14:00:01.001Z",
 		longAgo.Add(time.Minute).In(berlin):            "nearest recovery points: 2020-01-02T15:00:01.001+01:00 and 2020-01-02T15:59:03.001+01:00",
 		after.Add(pitr.MaxPointDistance + time.Second): "nearest recovery points: 2020-01-02T14:59:03.001Z",
 	} {
-		_, _, err := restoreUntil(t, dest, at(pitr.Target{Time: wanted}), nil)
+		_, _, err := restoreUntil(t, dest, withTarget(pitr.Target{Time: wanted}), nil)
 		if failure.ReasonOf(err) != failure.TargetUnreachable || !strings.HasSuffix(err.Error(), nearest) {
 			t.Errorf("%s: %v; want %q", wanted, err, nearest)
 		}
@@ -219,21 +219,21 @@ func TestGap(t *testing.T) {
 
 // A tenant archives its own keyspace and restores it to an earlier point. Revisions keep increasing, and both
 // histories can be restored. The cluster owner's archiver sees no gap either, even when members stop.
-func TestKeyspaceGoesBack(t *testing.T) {
+func TestTenantPointInTimeRestore(t *testing.T) {
 	t.Parallel()
-	l, dest := startLandlord(t, config.EngineMemory, 3), t.TempDir()
+	l, dest := startMultiTenantCluster(t, config.EngineMemory, 3), t.TempDir()
 	client, ownDest := connect(t, l.asTenant("root")), t.TempDir()
-	owner, tenant := follow(t, followOptions(dest, l.asOwner())), follow(t, followOptions(ownDest, l.asTenant("root")))
+	owner, tenant := startArchiver(t, archiverOptions(dest, l.asOwner())), startArchiver(t, archiverOptions(ownDest, l.asTenant("root")))
 	must(t)(client.Put(t.Context(), "k", "good"))
-	good := tenant.stored()
-	owner.stored()
+	good := tenant.flushedPoint()
+	owner.flushedPoint()
 	must(t)(client.Put(t.Context(), "k", "bad"))
-	bad, badKeys := owner.stored(), keysOf(t, client)
-	tenant.stored()
+	bad, badKeys := owner.flushedPoint(), currentKeys(t, client)
+	tenant.flushedPoint()
 
 	load := func(from string, u pitr.Target) (value string, rev int64) {
 		t.Helper()
-		must(t)(Load(t.Context(), LoadOptions{Name: "all", From: destination.Location{URL: from}, Until: u, Members: l.asTenant("root"), Scratch: t.TempDir(), Logger: quiet}))
+		must(t)(Load(t.Context(), LoadOptions{Name: "all", From: destination.Location{URL: from}, Until: u, Members: l.asTenant("root"), Scratch: t.TempDir(), Logger: discardLogger}))
 		r, err := client.Get(t.Context(), "k")
 		must(t)(nil, err)
 		return string(r.Kvs[0].Value), r.Header.Revision
@@ -241,22 +241,22 @@ func TestKeyspaceGoesBack(t *testing.T) {
 	if value, rev := load(ownDest, pitr.Target{Time: good}); value != "good" || rev <= 3 {
 		t.Errorf("the keyspace has %s at revision %d; want good at a higher revision than before", value, rev)
 	}
-	if i := slices.Index(l.endpoints, owner.config.Source.(*changeSource).source.endpoint); i < len(l.nodes)-1 { // the tenant connects to the last member
+	if i := slices.Index(l.endpoints, owner.config.Source.(*changeSource).member.endpoint); i < len(l.nodes)-1 { // the tenant connects to the last member
 		must(t)(nil, l.nodes[i].Stop(t.Context()))
 	}
-	after := owner.stored()
-	tenant.stored()
+	after := owner.flushedPoint()
+	tenant.flushedPoint()
 	if owner.Status().Gaps+tenant.Status().Gaps != 0 {
 		t.Errorf("there are gaps: %+v, %+v", owner.Status(), tenant.Status())
 	}
-	wantMoment(t, dest, at(pitr.Target{Time: after}), after, map[string]string{"": "revision 1:", "tenant": keysOf(t, client)})
-	wantMoment(t, dest, at(pitr.Target{Time: bad}), bad, map[string]string{"": "revision 1:", "tenant": badKeys})
+	wantPoint(t, dest, withTarget(pitr.Target{Time: after}), after, map[string]string{"": "revision 1:", "tenant": currentKeys(t, client)})
+	wantPoint(t, dest, withTarget(pitr.Target{Time: bad}), bad, map[string]string{"": "revision 1:", "tenant": badKeys})
 	if value, _ := load(dest, pitr.Target{Revision: 3}); value != "bad" {
 		t.Errorf("revision 3 of the old history has %s", value)
 	}
 
 	addUsers(t, client)
-	_, err := follow(t, followOptions(t.TempDir(), l.asTenant("writer"))).Poll(t.Context())
+	_, err := startArchiver(t, archiverOptions(t.TempDir(), l.asTenant("writer"))).Poll(t.Context())
 	wantReason(t, "a user without the role root", err, failure.AccessDenied)
 }
 
@@ -264,15 +264,15 @@ func TestKeyspaceGoesBack(t *testing.T) {
 func TestAnotherClusterBeginsANewHistory(t *testing.T) {
 	t.Parallel()
 	dest := t.TempDir()
-	first, oldClient := serve(t, 3)
-	f := follow(t, followOptions(dest, Members{Endpoints: []string{first}}))
-	before := f.stored()
-	second, newClient := serve(t, 1)
-	f.start(followOptions(dest, Members{Endpoints: []string{second}}))
-	after := f.stored()
-	wantMoment(t, dest, at(pitr.Target{Time: before}), before, map[string]string{"": keysOf(t, oldClient)})
-	wantMoment(t, dest, at(pitr.Target{Revision: 4, Time: after}), before, map[string]string{"": keysOf(t, oldClient)})
-	wantMoment(t, dest, at(pitr.Target{Latest: true}), after, map[string]string{"": keysOf(t, newClient)})
+	first, oldClient := startMember(t, 3)
+	f := startArchiver(t, archiverOptions(dest, Members{Endpoints: []string{first}}))
+	before := f.flushedPoint()
+	second, newClient := startMember(t, 1)
+	f.start(archiverOptions(dest, Members{Endpoints: []string{second}}))
+	after := f.flushedPoint()
+	wantPoint(t, dest, withTarget(pitr.Target{Time: before}), before, map[string]string{"": currentKeys(t, oldClient)})
+	wantPoint(t, dest, withTarget(pitr.Target{Revision: 4, Time: after}), before, map[string]string{"": currentKeys(t, oldClient)})
+	wantPoint(t, dest, withTarget(pitr.Target{Latest: true}), after, map[string]string{"": currentKeys(t, newClient)})
 	_, _, err := restoreUntil(t, dest, func(o *RestoreOptions) { o.Until.Time, o.ClusterID = before, fmt.Sprintf("%x", f.ClusterID) }, nil)
 	wantReason(t, "a moment of the cluster before", err, failure.WrongCluster)
 
@@ -280,74 +280,74 @@ func TestAnotherClusterBeginsANewHistory(t *testing.T) {
 	for _, value := range []string{"3", "4"} {
 		must(t)(newClient.Put(t.Context(), "k", value))
 	}
-	again := f.stored()
-	_, _, err = restoreUntil(t, dest, at(pitr.Target{Revision: 4}), nil)
+	again := f.flushedPoint()
+	_, _, err = restoreUntil(t, dest, withTarget(pitr.Target{Revision: 4}), nil)
 	for _, choice := range []time.Time{before, again} {
 		if failure.ReasonOf(err) != failure.TargetUnreachable || !strings.Contains(err.Error(), "--until="+choice.Format(pitr.TimeFormat)) {
 			t.Errorf("a revision of two histories: %v; want the choice %s", err, choice)
 		}
 	}
-	wantMoment(t, dest, at(pitr.Target{Revision: 4, Time: before}), before, map[string]string{"": keysOf(t, oldClient)})
-	wantMoment(t, dest, func(o *RestoreOptions) { o.Until.Revision, o.ClusterID = 4, fmt.Sprintf("%x", f.ClusterID) }, again, map[string]string{"": keysOf(t, newClient)})
+	wantPoint(t, dest, withTarget(pitr.Target{Revision: 4, Time: before}), before, map[string]string{"": currentKeys(t, oldClient)})
+	wantPoint(t, dest, func(o *RestoreOptions) { o.Until.Revision, o.ClusterID = 4, fmt.Sprintf("%x", f.ClusterID) }, again, map[string]string{"": currentKeys(t, newClient)})
 }
 
 // The restored cluster keeps its ID, and has an identical change at the archiver's position.
 func TestRestoreThatKeepsTheClusterID(t *testing.T) {
 	t.Parallel()
 	dest := t.TempDir()
-	var f *following
+	var f *testArchiver
 	for _, key := range []string{"abandoned", "live"} {
-		endpoint, client := serve(t, 0, func(c *config.Config) { c.InitialClusterToken = "same" })
+		endpoint, client := startMember(t, 0, func(c *config.Config) { c.InitialClusterToken = "same" })
 		must(t)(client.Put(t.Context(), key, "v"))
 		must(t)(client.Put(t.Context(), "heartbeat", "1"))
-		if o := followOptions(dest, Members{Endpoints: []string{endpoint}}); f == nil {
-			f = follow(t, o)
+		if o := archiverOptions(dest, Members{Endpoints: []string{endpoint}}); f == nil {
+			f = startArchiver(t, o)
 		} else {
 			f.clock = f.clock.Add(10 * time.Minute)
 			f.start(o)
 		}
-		wantMoment(t, dest, at(pitr.Target{Latest: true}), f.stored(), map[string]string{"": keysOf(t, client)})
+		wantPoint(t, dest, withTarget(pitr.Target{Latest: true}), f.flushedPoint(), map[string]string{"": currentKeys(t, client)})
 	}
 }
 
 // A base snapshot is kept as long as a point in the recovery window depends on it.
 func TestOldChangesAreDeleted(t *testing.T) {
 	t.Parallel()
-	endpoint, client := serve(t, 1)
+	endpoint, client := startMember(t, 1)
 	dest := t.TempDir()
-	o := followOptions(dest, Members{Endpoints: []string{endpoint}})
-	o.FullEvery, o.Keep = 4*time.Second, 6*time.Second
-	f := follow(t, o)
+	o := archiverOptions(dest, Members{Endpoints: []string{endpoint}})
+	o.BaseInterval, o.Retention = 4*time.Second, 6*time.Second
+	f := startArchiver(t, o)
 	var moments []time.Time
 	var keys []string
 	for i := range 14 {
 		must(t)(client.Put(t.Context(), fmt.Sprint("n", i), "v"))
-		moments, keys = append(moments, f.stored()), append(keys, keysOf(t, client))
+		moments, keys = append(moments, f.flushedPoint()), append(keys, currentKeys(t, client))
 		must(t)(nil, f.Prune(t.Context()))
 	}
 	oldest := len(moments) - 7
-	wantMoment(t, dest, at(pitr.Target{Time: moments[oldest]}), moments[oldest], map[string]string{"": keys[oldest]})
-	_, _, err := restoreUntil(t, dest, at(pitr.Target{Time: moments[0]}), nil)
+	wantPoint(t, dest, withTarget(pitr.Target{Time: moments[oldest]}), moments[oldest], map[string]string{"": keys[oldest]})
+	_, _, err := restoreUntil(t, dest, withTarget(pitr.Target{Time: moments[0]}), nil)
 	if from := f.Status().From; failure.ReasonOf(err) != failure.TargetUnreachable || !strings.HasSuffix(err.Error(), from.Format(pitr.TimeFormat)) {
 		t.Errorf("the first moment: %v; want that %s is the nearest", err, from)
 	}
 
 	f.clock = f.clock.Add(1000 * time.Hour) // the cluster was lost long ago
 	must(t)(nil, f.Prune(t.Context()))
-	wantMoment(t, dest, at(pitr.Target{Latest: true}), moments[13], map[string]string{"": keys[13]})
+	wantPoint(t, dest, withTarget(pitr.Target{Latest: true}), moments[13], map[string]string{"": keys[13]})
 	must(t)(nil, Delete(t.Context(), "all", o.To, ""))
-	if left := names(t, dest); len(left) > 0 {
+	if left := listDir(t, dest); len(left) > 0 {
 		t.Errorf("after the deletion, %v is left", left)
 	}
 }
 
 // Run reports a missing destination and recovers from it, and flushes its buffered records when it is
 // stopped.
-func TestRun(t *testing.T) {
+func TestArchiverRun(t *testing.T) {
 	t.Parallel()
-	endpoint, client := serve(t, 1)
+	endpoint, client := startMember(t, 1)
 	dest := filepath.Join(t.TempDir(), "later")
-	archiver, err := NewArchiver(followOptions(dest, Members{Endpoints: []string{endpoint}}))
+	archiver, err := NewArchiver(archiverOptions(dest, Members{Endpoints: []string{endpoint}}))
 	must(t)(nil, err)
 	const pollInterval = 10 * time.Millisecond
 	f := pitr.Stepper{Archiver: archiver}
@@ -373,13 +373,13 @@ func TestRun(t *testing.T) {
 	must(t)(nil, os.Mkdir(dest, 0o700))
 	must(t)(client.Put(t.Context(), "k", "v"))
 	until("the put is stored", func(s pitr.ArchiverStatus) bool {
-		return s.Revision == 3 && s.Reason == "" && s.Whole && !s.From.IsZero()
+		return s.Revision == 3 && s.Reason == "" && s.BaseComplete && !s.From.IsZero()
 	})
 
 	// The segment for this time has not been uploaded yet.
 	must(t)(client.Put(t.Context(), "k", "last"))
 	wanted := time.Now().Add(2 * time.Second)
-	_, chosen, err := restoreUntil(t, dest, at(pitr.Target{Time: wanted}), nil)
+	_, chosen, err := restoreUntil(t, dest, withTarget(pitr.Target{Time: wanted}), nil)
 	if err != nil || chosen.Time.After(wanted) || f.Status().Until.Before(chosen.Time) || time.Now().Before(wanted) {
 		t.Errorf("a restore to %s has %v, %v", wanted, chosen, err)
 	}

@@ -16,29 +16,29 @@ import (
 )
 
 // archivedMember is a member together with its archiver.
-type followed struct {
-	*following
+type archivedMember struct {
+	*testArchiver
 	client *clientv3.Client
 	dest   string
 }
 
-func followOne(t *testing.T) followed {
+func startArchivedMember(t *testing.T) archivedMember {
 	t.Helper()
-	endpoint, client := serve(t, 0)
+	endpoint, client := startMember(t, 0)
 	dest := t.TempDir()
-	return followed{follow(t, followOptions(dest, Members{Endpoints: []string{endpoint}})), client, dest}
+	return archivedMember{startArchiver(t, archiverOptions(dest, Members{Endpoints: []string{endpoint}})), client, dest}
 }
 
 // put writes a value and archives a recovery point. It returns a function that checks that a target selects
 // this point.
-func (f followed) put(value string) (moment time.Time, want func(pitr.Target)) {
+func (f archivedMember) put(value string) (moment time.Time, want func(pitr.Target)) {
 	f.t.Helper()
 	must(f.t)(f.client.Put(f.t.Context(), "k", value))
 	f.Until = time.Time{} // force a new point even if the clock went backwards
-	moment, keys := f.stored(), keysOf(f.t, f.client)
+	moment, keys := f.flushedPoint(), currentKeys(f.t, f.client)
 	return moment, func(u pitr.Target) {
 		f.t.Helper()
-		wantMoment(f.t, f.dest, at(u), moment, map[string]string{"": keys})
+		wantPoint(f.t, f.dest, withTarget(u), moment, map[string]string{"": keys})
 	}
 }
 
@@ -47,12 +47,12 @@ func TestClockThatWasAhead(t *testing.T) {
 	t.Parallel()
 	for _, ahead := range []time.Duration{30 * time.Minute, 1000 * time.Hour} {
 		for _, restart := range []bool{false, true} {
-			f, right := followOne(t), time.Now().Add(-10*time.Minute)
+			f, right := startArchivedMember(t), time.Now().Add(-10*time.Minute)
 			f.clock = right
 			f.put("old")
 			f.clock = right.Add(ahead)
 			f.put("ahead")
-			_, _, err := restoreUntil(t, f.dest, at(pitr.Target{Latest: true}), nil)
+			_, _, err := restoreUntil(t, f.dest, withTarget(pitr.Target{Latest: true}), nil)
 			if failure.ReasonOf(err) != failure.TargetUnreachable || !strings.Contains(err.Error(), "a clock is wrong") {
 				t.Errorf("the newest moment lies in the future: %v", err)
 			}
@@ -69,7 +69,7 @@ func TestClockThatWasAhead(t *testing.T) {
 // An archiver that starts with a clock that is behind does not hide correct points.
 func TestClockThatWasBehind(t *testing.T) {
 	t.Parallel()
-	f := followOne(t)
+	f := startArchivedMember(t)
 	first, _ := f.put("first")
 	f.clock = f.clock.Add(10 * time.Minute)
 	moment, want := f.put("second")
@@ -82,53 +82,53 @@ func TestClockThatWasBehind(t *testing.T) {
 	wantLast(pitr.Target{Latest: true})
 }
 
-func TestBusyMemberIsAskedSooner(t *testing.T) {
+func TestBusyMemberIsPolledSooner(t *testing.T) {
 	t.Parallel()
 	const momentPause, freshBytes = time.Second, 512 << 10 // as in package pitr
-	f := followOne(t)
-	f.moment()
+	f := startArchivedMember(t)
+	f.nextPoint()
 	for _, c := range []struct {
-		valueBytes  int
-		least, most time.Duration
+		valueBytes      int
+		least, maxBytes time.Duration
 	}{{1, momentPause, momentPause}, {2 * freshBytes, momentPause / 4, momentPause / 2}, {1, momentPause, momentPause}} {
 		must(t)(f.client.Put(t.Context(), "k", strings.Repeat("v", c.valueBytes)))
 		f.clock = f.clock.Add(momentPause)
-		if pause, err := f.Poll(t.Context()); err != nil || pause < c.least || pause > c.most {
+		if pause, err := f.Poll(t.Context()); err != nil || pause < c.least || pause > c.maxBytes {
 			t.Errorf("after %d bytes, the pause is %s: %v", c.valueBytes, pause, err)
 		}
 	}
 }
 
-func TestSecondFollowerHidesNothing(t *testing.T) {
+func TestSecondArchiverHidesNoPoints(t *testing.T) {
 	t.Parallel()
-	f := followOne(t)
-	f.o.FullEvery = 24 * time.Hour
+	f := startArchivedMember(t)
+	f.o.BaseInterval = 24 * time.Hour
 	f.start(f.o)
-	second := follow(t, f.o)
+	second := startArchiver(t, f.o)
 	f.put("old")
 	second.clock = second.clock.Add(time.Second)
-	second.stored()
-	f.clock = f.clock.Add(2 * f.o.Keep)
+	second.flushedPoint()
+	f.clock = f.clock.Add(2 * f.o.Retention)
 	moment, want := f.put("new")
 	must(t)(nil, f.Prune(t.Context()))
 	want(pitr.Target{Time: moment})
 	want(pitr.Target{Latest: true})
 
 	second.clock = f.clock.Add(10 * time.Minute) // the second archiver was paused
-	second.stored()
+	second.flushedPoint()
 	must(t)(nil, second.Prune(t.Context()))
 	want(pitr.Target{Time: moment})
 }
 
-func TestNewRecipientsGetACopy(t *testing.T) {
+func TestNewRecipientsTriggerBaseSnapshot(t *testing.T) {
 	t.Parallel()
-	f := followOne(t)
+	f := startArchivedMember(t)
 	o, identity := f.o, ""
 	for _, value := range []string{"old", "new"} {
-		o.Codec.RecipientsFile, identity = newKey(t)
+		o.Codec.RecipientsFile, identity = newAgeKey(t)
 		f.start(o)
 		moment, _ := f.put(value)
-		wantMoment(t, f.dest, func(o *RestoreOptions) { o.Until.Latest, o.Codec.IdentityFile = true, identity }, moment, map[string]string{"": keysOf(t, f.client)})
+		wantPoint(t, f.dest, func(o *RestoreOptions) { o.Until.Latest, o.Codec.IdentityFile = true, identity }, moment, map[string]string{"": currentKeys(t, f.client)})
 		if f.start(o); f.BaseDue() {
 			t.Error("the same recipients get another copy")
 		}
@@ -137,7 +137,7 @@ func TestNewRecipientsGetACopy(t *testing.T) {
 
 func TestDeletedChangesAreAGap(t *testing.T) {
 	t.Parallel()
-	f := followOne(t)
+	f := startArchivedMember(t)
 	_, want := f.put("old")
 	must(t)(nil, DeleteIncomplete(t.Context(), "all", f.o.To, ""))
 	want(pitr.Target{Latest: true})
@@ -153,10 +153,10 @@ func TestDeletedChangesAreAGap(t *testing.T) {
 	want(pitr.Target{Latest: true})
 }
 
-func TestSegmentThatWentWhileTheFollowerWasAway(t *testing.T) {
+func TestSegmentDeletedWhileArchiverStopped(t *testing.T) {
 	t.Parallel()
 	for gone := range 2 { // the base snapshot, and a later segment
-		f := followOne(t)
+		f := startArchivedMember(t)
 		for range 3 {
 			f.put("old")
 		}
@@ -172,38 +172,38 @@ func TestSegmentThatWentWhileTheFollowerWasAway(t *testing.T) {
 }
 
 // Restoring a point reads only that point's generation.
-func TestMomentAtTheEndOfACopy(t *testing.T) {
+func TestPointAtEndOfBaseSnapshot(t *testing.T) {
 	t.Parallel()
-	f := followOne(t)
+	f := startArchivedMember(t)
 	f.put("old")
 	all, err := f.config.Archive.Objects(t.Context())
 	must(t)(nil, err)
 	f.BeginBase(t.Context())
-	moment, keys := f.moment(), keysOf(t, f.client)
+	moment, keys := f.nextPoint(), currentKeys(t, f.client)
 	f.put("later")
 	must(t)(nil, os.WriteFile(filepath.Join(f.dest, all[0]), []byte("damaged"), 0o600))
-	wantMoment(t, f.dest, at(pitr.Target{Time: moment}), moment, map[string]string{"": keys})
+	wantPoint(t, f.dest, withTarget(pitr.Target{Time: moment}), moment, map[string]string{"": keys})
 }
 
 func TestTenantDoesNotGetTheDefaultKeyspace(t *testing.T) {
 	t.Parallel()
-	l, dest := startLandlord(t, config.EngineMemory, 1), t.TempDir()
-	f := follow(t, followOptions(dest, l.asOwner()))
+	l, dest := startMultiTenantCluster(t, config.EngineMemory, 1), t.TempDir()
+	f := startArchiver(t, archiverOptions(dest, l.asOwner()))
 	keyspaces := metastorepb.NewKeyspacesClient(connect(t, l.asOwner()).ActiveConnection())
 	must(t)(keyspaces.Delete(t.Context(), &metastorepb.KeyspaceDeleteRequest{Name: "tenant"}))
-	gone := f.stored()
+	gone := f.flushedPoint()
 	must(t)(keyspaces.Undelete(t.Context(), &metastorepb.KeyspaceUndeleteRequest{Name: "tenant"}))
-	_, err := Load(t.Context(), LoadOptions{Name: "all", From: f.o.To, Until: pitr.Target{Time: gone}, Members: l.asTenant("root"), Scratch: t.TempDir(), Logger: quiet})
+	_, err := Load(t.Context(), LoadOptions{Name: "all", From: f.o.To, Until: pitr.Target{Time: gone}, Members: l.asTenant("root"), Scratch: t.TempDir(), Logger: discardLogger})
 	wantReason(t, "a time at which the cluster had no other keyspace", err, failure.TargetUnreachable)
 }
 
 func TestRevisionAfterAKeyRotation(t *testing.T) {
 	t.Parallel()
-	f := followOne(t)
+	f := startArchivedMember(t)
 	o, identity := f.o, ""
 	var last time.Time
 	for _, value := range []string{"old", "new"} {
-		o.Codec.RecipientsFile, identity = newKey(t)
+		o.Codec.RecipientsFile, identity = newAgeKey(t)
 		f.start(o)
 		last, _ = f.put(value)
 	}
@@ -211,7 +211,7 @@ func TestRevisionAfterAKeyRotation(t *testing.T) {
 	if failure.ReasonOf(err) != failure.WrongKey || !strings.Contains(err.Error(), "add --until="+last.Format(pitr.TimeFormat)) {
 		t.Errorf("without the old key: %v", err)
 	}
-	wantMoment(t, f.dest, func(o *RestoreOptions) {
+	wantPoint(t, f.dest, func(o *RestoreOptions) {
 		o.Until, o.Codec.IdentityFile = pitr.Target{Revision: 3, Time: last}, identity
-	}, last, map[string]string{"": keysOf(t, f.client)})
+	}, last, map[string]string{"": currentKeys(t, f.client)})
 }

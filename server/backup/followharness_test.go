@@ -21,31 +21,31 @@ import (
 var longAgo = time.Date(2020, 1, 2, 14, 0, 0, 0, time.UTC)
 
 // testArchiver is an archiver that a test drives step by step, on a fake clock.
-type following struct {
+type testArchiver struct {
 	pitr.Stepper
-	o      FollowOptions
+	o      ArchiverOptions
 	config pitr.Config
 	t      *testing.T
 	clock  time.Time
 }
 
-func followOptions(dest string, m Members) FollowOptions {
-	return FollowOptions{
+func archiverOptions(dest string, m Members) ArchiverOptions {
+	return ArchiverOptions{
 		Name: "all", To: destination.Location{URL: dest}, Members: m, Codec: Codec{Compression: CompressionZstd},
-		Every: time.Second, Keep: time.Hour, FullEvery: time.Hour, Logger: quiet,
+		FlushInterval: time.Second, Retention: time.Hour, BaseInterval: time.Hour, Logger: discardLogger,
 	}
 }
 
-func follow(t *testing.T, o FollowOptions) *following {
+func startArchiver(t *testing.T, o ArchiverOptions) *testArchiver {
 	t.Helper()
-	f := &following{t: t, clock: longAgo}
+	f := &testArchiver{t: t, clock: longAgo}
 	f.start(o)
 	t.Cleanup(func() { f.config.Source.Close() })
 	return f
 }
 
 // start restarts the archiver. Records that were not flushed are lost.
-func (f *following) start(o FollowOptions) {
+func (f *testArchiver) start(o ArchiverOptions) {
 	f.t.Helper()
 	if f.Archiver != nil {
 		f.config.Source.Close()
@@ -59,7 +59,7 @@ func (f *following) start(o FollowOptions) {
 
 // nextPoint advances the clock by a second and polls until there is a new recovery point and no base snapshot
 // is in progress.
-func (f *following) moment() time.Time {
+func (f *testArchiver) nextPoint() time.Time {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(f.t.Context(), time.Minute)
 	defer cancel()
@@ -76,9 +76,9 @@ func (f *following) moment() time.Time {
 }
 
 // flushedPoint is like nextPoint, but also uploads the segment.
-func (f *following) stored() time.Time {
+func (f *testArchiver) flushedPoint() time.Time {
 	f.t.Helper()
-	at := f.moment()
+	at := f.nextPoint()
 	must(f.t)(nil, f.Flush(f.t.Context()))
 	must(f.t)(nil, f.DeleteReplaced(f.t.Context()))
 	return at
@@ -95,7 +95,7 @@ func must(t *testing.T) func(any, error) {
 
 var allKeys = &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}
 
-func showKeys(r *pb.RangeResponse) string {
+func formatKeys(r *pb.RangeResponse) string {
 	text := fmt.Sprint("revision ", r.Header.Revision, ":")
 	for _, kv := range r.Kvs {
 		text += fmt.Sprintf(" %s=%.20s(%d %d %d %x)", kv.Key, kv.Value, kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease)
@@ -104,16 +104,16 @@ func showKeys(r *pb.RangeResponse) string {
 }
 
 // currentKeys formats the keys that a client currently sees.
-func keysOf(t *testing.T, c *clientv3.Client) string {
+func currentKeys(t *testing.T, c *clientv3.Client) string {
 	t.Helper()
 	r, err := pb.NewKVClient(c.ActiveConnection()).Range(t.Context(), allKeys)
 	must(t)(nil, err)
-	return showKeys(r)
+	return formatKeys(r)
 }
 
 // restoreUntil restores a recovery point and returns the formatted keys of each keyspace. If inspect is not
 // nil, it is called with the restored state.
-func restoreUntil(t *testing.T, dest string, change func(*RestoreOptions), look func(*state.Machine)) (map[string]string, *pitr.Point, error) {
+func restoreUntil(t *testing.T, dest string, change func(*RestoreOptions), inspect func(*state.Machine)) (map[string]string, *pitr.Point, error) {
 	t.Helper()
 	o := restoreOptions("all", dest, filepath.Join(t.TempDir(), "data"))
 	change(&o)
@@ -126,21 +126,21 @@ func restoreUntil(t *testing.T, dest string, change func(*RestoreOptions), look 
 		for _, k := range append(m.Keyspaces(), m.Keyspace) {
 			r, err := k.Range(allKeys)
 			must(t)(nil, err)
-			keys[k.Info().Name] = showKeys(r)
+			keys[k.Info().Name] = formatKeys(r)
 		}
-		if look != nil {
-			look(m)
+		if inspect != nil {
+			inspect(m)
 		}
 		return nil
 	}}))
-	return keys, done.Until, nil
+	return keys, done.Point, nil
 }
 
-func at(u pitr.Target) func(*RestoreOptions) { return func(o *RestoreOptions) { o.Until = u } }
+func withTarget(u pitr.Target) func(*RestoreOptions) { return func(o *RestoreOptions) { o.Until = u } }
 
 // wantPoint checks that a restore selects the given point and has the given keys. The default keyspace has
 // the empty name.
-func wantMoment(t *testing.T, dest string, change func(*RestoreOptions), moment time.Time, want map[string]string) {
+func wantPoint(t *testing.T, dest string, change func(*RestoreOptions), moment time.Time, want map[string]string) {
 	t.Helper()
 	got, chosen, err := restoreUntil(t, dest, change, nil)
 	if err != nil || !chosen.Time.Equal(moment) || fmt.Sprint(got) != fmt.Sprint(want) {

@@ -30,7 +30,7 @@ import (
 // domain is the DNS domain of the keyspaces.
 const domain = "stores.test"
 
-var quiet = slog.New(slog.DiscardHandler)
+var discardLogger = slog.New(slog.DiscardHandler)
 
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "16")       // most tests wait for members; the command line overrides this
@@ -39,11 +39,11 @@ func TestMain(m *testing.M) {
 }
 
 // startMember starts an in-process member with the given number of keys.
-func serve(t *testing.T, keys int, changes ...func(*config.Config)) (endpoint string, client *clientv3.Client) {
+func startMember(t *testing.T, keys int, changes ...func(*config.Config)) (endpoint string, client *clientv3.Client) {
 	t.Helper()
 	address := freeport.On("127.0.0.1")
 	c := config.Default()
-	c.StorageEngine, c.DataDir, c.Logger = config.EngineMemory, filepath.Join(t.TempDir(), "member"), quiet
+	c.StorageEngine, c.DataDir, c.Logger = config.EngineMemory, filepath.Join(t.TempDir(), "member"), discardLogger
 	c.ListenClientURLs = []url.URL{{Scheme: "http", Host: address}}
 	c.AdvertiseClientURLs = c.ListenClientURLs
 	c.ListenPeerURLs = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
@@ -122,12 +122,12 @@ func take(t *testing.T, endpoint, name, dest string, change func(*TakeOptions)) 
 func takeOptions(t *testing.T, endpoint, name, dest string) TakeOptions {
 	return TakeOptions{
 		Name: name, To: destination.Location{URL: dest}, Members: Members{Endpoints: []string{endpoint}},
-		Codec: Codec{Compression: CompressionZstd}, Scratch: t.TempDir(), Logger: quiet,
+		Codec: Codec{Compression: CompressionZstd}, Scratch: t.TempDir(), Logger: discardLogger,
 	}
 }
 
 // newAgeKey generates an age key pair and writes it to two files.
-func newKey(t *testing.T) (recipients, identity string) {
+func newAgeKey(t *testing.T) (recipients, identity string) {
 	t.Helper()
 	k, err := age.GenerateX25519Identity()
 	if err != nil {
@@ -157,7 +157,7 @@ func read(t *testing.T, name string) []byte {
 }
 
 // listDir returns the names in a directory.
-func names(t *testing.T, dir string) (all []string) {
+func listDir(t *testing.T, dir string) (all []string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -171,8 +171,8 @@ func names(t *testing.T, dir string) (all []string) {
 
 // restoreOptions returns the options for restoring a single-member cluster.
 func restoreOptions(name, from, dir string) RestoreOptions {
-	o := RestoreOptions{Name: name, From: destination.Location{URL: from}, Member: config.Default(), Once: "w1", Logger: quiet}
-	o.Member.DataDir, o.Member.StorageEngine, o.Member.Logger = dir, config.EngineMemory, quiet
+	o := RestoreOptions{Name: name, From: destination.Location{URL: from}, Member: config.Default(), Once: "w1", Logger: discardLogger}
+	o.Member.DataDir, o.Member.StorageEngine, o.Member.Logger = dir, config.EngineMemory, discardLogger
 	return o
 }
 
@@ -189,7 +189,7 @@ func wantReason(t *testing.T, what string, err error, reasons ...failure.Reason)
 
 // createUserFiles creates files under dir that MetaStore does not own. The returned function checks that they
 // are unchanged.
-func plant(t *testing.T, dir string, files ...string) (intact func(after string)) {
+func createUserFiles(t *testing.T, dir string, files ...string) (intact func(after string)) {
 	t.Helper()
 	const content = `{"owner": "user"}`
 	for _, file := range files {

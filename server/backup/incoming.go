@@ -16,30 +16,30 @@ import (
 	"metastore.io/metastore/server/store/etcdsnap"
 )
 
-// snapshotHeader is the gRPC header in which a MetaStore member sends the metadata of a snapshot.
-const headerSnapshot = "metastore-snapshot"
+// snapshotHeaderBytes is the gRPC header in which a MetaStore member sends the metadata of a snapshot.
+const snapshotHeader = "metastore-snapshot"
 
 // snapshotStream reads a snapshot while a member sends it, so that a backup needs no local disk space unless
 // the snapshot is spooled.
-type incoming struct {
+type snapshotStream struct {
 	etcdsnap.Contents
 	// sizeBytes is the total size of the snapshot: the database plus its SHA-256.
 	sizeBytes int64
 
-	receive receiver
+	receive chunkReceiver
 	// unread is the unconsumed part of the last chunk.
 	unread []byte
 	// remainingBytes is the number of database bytes not yet received. sum hashes the bytes received so far.
-	leftBytes int64
-	sum       hash.Hash
+	remainingBytes int64
+	sum            hash.Hash
 	// trailerSum is the checksum that the member sends after the database.
-	sentSum []byte
+	trailerSum []byte
 	// spoolFile is a local copy of the snapshot, or nil if the snapshot is streamed.
-	file *os.File
+	spoolFile *os.File
 }
 
 // chunkReceiver returns the next chunk of a snapshot and the number of database bytes that follow it.
-type receiver func() (part []byte, remaining uint64, err error)
+type chunkReceiver func() (part []byte, remaining uint64, err error)
 
 // memberError marks an error caused by the source member. It passes through Store.Put without being
 // attributed to the destination, and a retry with another member may succeed.
@@ -47,15 +47,15 @@ type memberError struct{ error }
 
 func (m memberError) Unwrap() error { return m.error }
 
-var errIncomplete = errors.New("the member sent an incomplete snapshot")
+var errIncompleteSnapshot = errors.New("the member sent an incomplete snapshot")
 
 // receiveSnapshot returns after the first chunk has arrived. etcd and older MetaStore versions send no
 // snapshot metadata, so their snapshots are first spooled to the named file and inspected there. The caller
 // must close the result.
-func receiveSnapshot(header func() (metadata.MD, error), receive receiver, file string) (*incoming, error) {
+func receiveSnapshot(header func() (metadata.MD, error), receive chunkReceiver, file string) (*snapshotStream, error) {
 	part, remaining, err := receive()
 	if errors.Is(err, io.EOF) {
-		err = errIncomplete
+		err = errIncompleteSnapshot
 	}
 	if err != nil {
 		return nil, err
@@ -64,8 +64,8 @@ func receiveSnapshot(header func() (metadata.MD, error), receive receiver, file 
 	if database < int64(len(part)) {
 		return nil, fmt.Errorf("the member announced an invalid snapshot size of %d more bytes", remaining)
 	}
-	in := &incoming{receive: receive, sum: sha256.New(), leftBytes: database, sizeBytes: database + sha256.Size}
-	if err := in.take(part); err != nil {
+	in := &snapshotStream{receive: receive, sum: sha256.New(), remainingBytes: database, sizeBytes: database + sha256.Size}
+	if err := in.addChunk(part); err != nil {
 		return nil, err
 	}
 	md, err := header()
@@ -73,43 +73,43 @@ func receiveSnapshot(header func() (metadata.MD, error), receive receiver, file 
 		return nil, err
 	}
 	c := &in.Contents
-	if told := md.Get(headerSnapshot); len(told) > 0 {
-		if _, err := fmt.Sscan(told[0], &c.Revision, &c.Compaction.Scheduled, &c.Index, &c.Term); err != nil {
-			return nil, fmt.Errorf("cannot parse response header %s: %w", headerSnapshot, err)
+	if values := md.Get(snapshotHeader); len(values) > 0 {
+		if _, err := fmt.Sscan(values[0], &c.Revision, &c.Compaction.Scheduled, &c.Index, &c.Term); err != nil {
+			return nil, fmt.Errorf("cannot parse response header %s: %w", snapshotHeader, err)
 		}
 		return in, nil
 	}
-	return in, in.copyTo(file)
+	return in, in.spoolTo(file)
 }
 
 // addChunk hashes a chunk and buffers it for Read.
-func (in *incoming) take(part []byte) error {
+func (in *snapshotStream) addChunk(part []byte) error {
 	in.unread = part
-	n := min(int64(len(part)), in.leftBytes)
-	in.leftBytes -= n
+	n := min(int64(len(part)), in.remainingBytes)
+	in.remainingBytes -= n
 	in.sum.Write(part[:n]) // never fails
-	in.sentSum = append(in.sentSum, part[n:]...)
-	if len(in.sentSum) > sha256.Size {
+	in.trailerSum = append(in.trailerSum, part[n:]...)
+	if len(in.trailerSum) > sha256.Size {
 		return errors.New("the member sent more data than the announced snapshot size")
 	}
 	return nil
 }
 
 // Read implements io.Reader. It returns io.EOF only if the snapshot is complete and its checksum matches.
-func (in *incoming) Read(b []byte) (int, error) {
-	if in.file != nil {
-		return in.file.Read(b)
+func (in *snapshotStream) Read(b []byte) (int, error) {
+	if in.spoolFile != nil {
+		return in.spoolFile.Read(b)
 	}
 	for len(in.unread) == 0 {
 		part, _, err := in.receive()
 		if errors.Is(err, io.EOF) {
-			if in.leftBytes == 0 && bytes.Equal(in.sum.Sum(nil), in.sentSum) {
+			if in.remainingBytes == 0 && bytes.Equal(in.sum.Sum(nil), in.trailerSum) {
 				return 0, io.EOF
 			}
-			err = errIncomplete
+			err = errIncompleteSnapshot
 		}
 		if err == nil {
-			err = in.take(part)
+			err = in.addChunk(part)
 		}
 		if err != nil {
 			return 0, memberError{err}
@@ -121,7 +121,7 @@ func (in *incoming) Read(b []byte) (int, error) {
 }
 
 // spoolTo copies the snapshot to a local file. Subsequent reads use that file.
-func (in *incoming) copyTo(name string) error {
+func (in *snapshotStream) spoolTo(name string) error {
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
 	if err != nil {
 		return failure.LocalIO("create file", err)
@@ -132,7 +132,7 @@ func (in *incoming) copyTo(name string) error {
 		err = target.err
 	}
 	if err == nil {
-		in.Contents, err = inspect(name, etcdsnap.HashRequired)
+		in.Contents, err = inspectSnapshot(name, etcdsnap.HashRequired)
 	}
 	if err == nil {
 		_, err = f.Seek(0, io.SeekStart)
@@ -140,16 +140,16 @@ func (in *incoming) copyTo(name string) error {
 	if err != nil {
 		return errors.Join(err, f.Close(), os.Remove(name))
 	}
-	in.file = f
+	in.spoolFile = f
 	return nil
 }
 
 // close deletes the spool file, if there is one.
-func (in *incoming) close() error {
-	if in.file == nil {
+func (in *snapshotStream) close() error {
+	if in.spoolFile == nil {
 		return nil
 	}
-	if err := errors.Join(in.file.Close(), os.Remove(in.file.Name())); err != nil {
+	if err := errors.Join(in.spoolFile.Close(), os.Remove(in.spoolFile.Name())); err != nil {
 		return failure.LocalIO("remove the temporary snapshot", err)
 	}
 	return nil

@@ -31,9 +31,9 @@ type relay struct {
 	// stream; io.EOF terminates it as if the snapshot were complete.
 	snapshot, export func(part []byte, remaining uint64) error
 	// omitHeader drops the snapshot metadata header, like etcd, which never sends it.
-	silent bool
+	omitHeader bool
 	// deletedKeyspace, if not empty, names a keyspace that is listed but deleted before its export.
-	gone string
+	deletedKeyspace string
 	// beforeHash, if not nil, is called before each HashKV request.
 	beforeHash func()
 	// beforeRange, if not nil, is called before each Range request.
@@ -70,8 +70,8 @@ func (r *relay) HashKV(ctx context.Context, q *pb.HashKVRequest) (*pb.HashKVResp
 
 func (r *relay) List(ctx context.Context, q *metastorepb.KeyspaceListRequest) (*metastorepb.KeyspaceListResponse, error) {
 	all, err := metastorepb.NewKeyspacesClient(r.to.ActiveConnection()).List(ctx, q)
-	if err == nil && r.gone != "" {
-		all.Keyspaces = append(all.Keyspaces, &metastorepb.Keyspace{Name: r.gone})
+	if err == nil && r.deletedKeyspace != "" {
+		all.Keyspaces = append(all.Keyspaces, &metastorepb.Keyspace{Name: r.deletedKeyspace})
 	}
 	return all, err
 }
@@ -81,7 +81,7 @@ func (r *relay) Snapshot(q *pb.SnapshotRequest, to grpc.ServerStreamingServer[pb
 	if err != nil {
 		return err
 	}
-	return pass(r, from, to, func(p *pb.SnapshotResponse) error { return r.snapshot(p.Blob, p.RemainingBytes) }, r.snapshot != nil)
+	return forwardStream(r, from, to, func(p *pb.SnapshotResponse) error { return r.snapshot(p.Blob, p.RemainingBytes) }, r.snapshot != nil)
 }
 
 func (r *relay) Export(q *metastorepb.KeyspaceExportRequest, to grpc.ServerStreamingServer[metastorepb.KeyspaceExportResponse]) error {
@@ -89,10 +89,10 @@ func (r *relay) Export(q *metastorepb.KeyspaceExportRequest, to grpc.ServerStrea
 	if err != nil {
 		return err
 	}
-	return pass(r, from, to, func(p *metastorepb.KeyspaceExportResponse) error { return r.export(p.Blob, p.RemainingBytes) }, r.export != nil)
+	return forwardStream(r, from, to, func(p *metastorepb.KeyspaceExportResponse) error { return r.export(p.Blob, p.RemainingBytes) }, r.export != nil)
 }
 
-func pass[T any](r *relay, from grpc.ServerStreamingClient[T], to grpc.ServerStreamingServer[T], change func(*T) error, changes bool) error {
+func forwardStream[T any](r *relay, from grpc.ServerStreamingClient[T], to grpc.ServerStreamingServer[T], change func(*T) error, changes bool) error {
 	for first := true; ; first = false {
 		part, err := from.Recv()
 		if err == nil && changes {
@@ -104,10 +104,10 @@ func pass[T any](r *relay, from grpc.ServerStreamingClient[T], to grpc.ServerStr
 		if err != nil {
 			return err
 		}
-		if first && !r.silent {
+		if first && !r.omitHeader {
 			var md metadata.MD
 			if md, err = from.Header(); err == nil {
-				err = to.SetHeader(metadata.MD{headerSnapshot: md.Get(headerSnapshot)})
+				err = to.SetHeader(metadata.MD{snapshotHeader: md.Get(snapshotHeader)})
 			}
 		}
 		if err = errors.Join(err, to.Send(part)); err != nil {
@@ -135,24 +135,24 @@ func (r *relay) serve(t *testing.T) (endpoint string) {
 // only if the member sends no snapshot metadata.
 func TestBackupStreams(t *testing.T) {
 	t.Parallel()
-	endpoint, client := serve(t, 50)
+	endpoint, client := startMember(t, 50)
 	addKeyspace(t, endpoint, client, "a", 5)
 	addKeyspace(t, endpoint, client, "b", 5)
-	recipients, identity := newKey(t)
+	recipients, identity := newAgeKey(t)
 	for _, etcd := range []bool{false, true} {
 		o := takeOptions(t, endpoint, "b", t.TempDir())
 		o.Codec.RecipientsFile = recipients
 		if etcd {
-			o.Members.Endpoints = []string{(&relay{to: client, silent: true}).serve(t)}
+			o.Members.Endpoints = []string{(&relay{to: client, omitHeader: true}).serve(t)}
 		}
-		k, err := newTaker(o)
+		k, err := newBackupWriter(o)
 		if err != nil {
 			t.Fatal(err)
 		}
 		var copied []string
-		k.to = meanwhile{Store: k.to, before: func(name string) {
+		k.dest = hookStore{Store: k.dest, before: func(name string) {
 			if base := path.Base(name); strings.HasPrefix(base, snapshotFile) || strings.HasPrefix(base, keyspacesFile) {
-				copied = append(copied, names(t, k.scratch.dir)...)
+				copied = append(copied, listDir(t, k.scratch.dir)...)
 			}
 		}}
 		m, err := k.run(t.Context())
@@ -162,13 +162,13 @@ func TestBackupStreams(t *testing.T) {
 		if (len(copied) > 0) != etcd {
 			t.Errorf("silent %v: the scratch folder has %v", etcd, copied)
 		}
-		if left := names(t, o.Scratch); len(left) > 0 {
+		if left := listDir(t, o.Scratch); len(left) > 0 {
 			t.Errorf("silent %v: the scratch folder keeps %v", etcd, left)
 		}
 		if m.Keys != 50 || m.Hash == 0 || m.Keyspaces.Count != 2 {
 			t.Errorf("silent %v: the manifest is %+v", etcd, m)
 		}
-		v := VerifyOptions{Name: "b", From: o.To, RestoreTest: true, Codec: Codec{IdentityFile: identity}, Scratch: t.TempDir(), Logger: quiet}
+		v := VerifyOptions{Name: "b", From: o.To, RestoreTest: true, Codec: Codec{IdentityFile: identity}, Scratch: t.TempDir(), Logger: discardLogger}
 		if _, err := Verify(t.Context(), v); err != nil {
 			t.Errorf("silent %v: %v", etcd, err)
 		}
@@ -179,12 +179,12 @@ func TestBackupStreams(t *testing.T) {
 // again, or the backup fails.
 func TestInterruptedSnapshotIsNoBackup(t *testing.T) {
 	t.Parallel()
-	endpoint, client := serve(t, 50)
+	endpoint, client := startMember(t, 50)
 	addKeyspace(t, endpoint, client, "a", 50)
 	faults := map[string]func([]byte, uint64) error{
 		"nothing":      func([]byte, uint64) error { return io.EOF },
-		"without sum":  func(_ []byte, remaining uint64) error { return errAt(remaining == 0, io.EOF) },
-		"lost at last": func(_ []byte, remaining uint64) error { return errAt(remaining == 0, errors.New("lost")) },
+		"without sum":  func(_ []byte, remaining uint64) error { return errIf(remaining == 0, io.EOF) },
+		"lost at last": func(_ []byte, remaining uint64) error { return errIf(remaining == 0, errors.New("lost")) },
 		"damaged": func(part []byte, _ uint64) error {
 			part[len(part)/2] ^= 1
 			return nil
@@ -198,8 +198,8 @@ func TestInterruptedSnapshotIsNoBackup(t *testing.T) {
 				o := takeOptions(t, r.serve(t), "b", dest)
 				_, err := Take(t.Context(), o)
 				wantReason(t, "the only member fails", err, failure.Unreachable)
-				if left := names(t, dest); len(left) > 0 { // see backupWriter.cleanUp
-					if left = names(t, filepath.Join(dest, "b")); what == "snapshot" || len(left) != 1 || !strings.HasPrefix(left[0], claimPrefix) {
+				if left := listDir(t, dest); len(left) > 0 { // see backupWriter.cleanUp
+					if left = listDir(t, filepath.Join(dest, "b")); what == "snapshot" || len(left) != 1 || !strings.HasPrefix(left[0], lockPrefix) {
 						t.Errorf("it leaves %v", left)
 					}
 				}
@@ -213,7 +213,7 @@ func TestInterruptedSnapshotIsNoBackup(t *testing.T) {
 	}
 }
 
-func errAt(now bool, err error) error {
+func errIf(now bool, err error) error {
 	if now {
 		return err
 	}
@@ -221,11 +221,11 @@ func errAt(now bool, err error) error {
 }
 
 // A snapshot whose size differs from the announced size is rejected.
-func TestSnapshotOfAnotherLength(t *testing.T) {
+func TestSnapshotWithWrongSize(t *testing.T) {
 	t.Parallel()
 	sum := sha256.Sum256([]byte("12345678"))
 	header := func() (metadata.MD, error) {
-		return metadata.Pairs(headerSnapshot, "5 -1 7 2 later versions may say more"), nil
+		return metadata.Pairs(snapshotHeader, "5 -1 7 2 later versions may say more"), nil
 	}
 	for _, tc := range []struct {
 		remaining uint64
@@ -267,8 +267,8 @@ func TestSnapshotOfAnotherLength(t *testing.T) {
 // leaves nothing of the first one. After several attempts, it is stored without a hash.
 func TestCompactionBeforeTheHash(t *testing.T) {
 	t.Parallel()
-	for compactions, wantTries := range map[int]int{0: 1, 1: 2, 9: maxCompacted + 1} {
-		_, client := serve(t, 50)
+	for compactions, wantTries := range map[int]int{0: 1, 1: 2, 9: maxCompactionRetries + 1} {
+		_, client := startMember(t, 50)
 		dest, asked, tries := t.TempDir(), 0, 0
 		r := &relay{to: client, beforeHash: func() {
 			if asked++; asked > compactions {
@@ -278,15 +278,15 @@ func TestCompactionBeforeTheHash(t *testing.T) {
 				t.Error(err)
 			}
 		}}
-		k, err := newTaker(takeOptions(t, r.serve(t), "b", dest))
+		k, err := newBackupWriter(takeOptions(t, r.serve(t), "b", dest))
 		if err != nil {
 			t.Fatal(err)
 		}
-		k.to = meanwhile{Store: k.to, before: func(name string) {
+		k.dest = hookStore{Store: k.dest, before: func(name string) {
 			if strings.HasPrefix(path.Base(name), snapshotFile) {
 				tries++
-				if there := names(t, filepath.Join(dest, "b")); len(there) != 1 { // the name lock
-					t.Errorf("try %d finds %v", tries, there)
+				if exists := listDir(t, filepath.Join(dest, "b")); len(exists) != 1 { // the name lock
+					t.Errorf("try %d finds %v", tries, exists)
 				}
 			}
 		}}
@@ -297,18 +297,18 @@ func TestCompactionBeforeTheHash(t *testing.T) {
 		if hashed := m.Hash != 0 && m.Keys == 50; tries != wantTries || hashed != (compactions < 9) {
 			t.Errorf("%d compactions, %d tries: the manifest is %+v", compactions, tries, m)
 		}
-		verifies(t, "after compactions", dest)
+		wantVerified(t, "after compactions", dest)
 	}
 }
 
 // Keyspaces that are deleted before their export are skipped. If none remain, no tar file is stored.
-func TestKeyspaceDeletedMeanwhile(t *testing.T) {
+func TestKeyspaceDeletedDuringBackup(t *testing.T) {
 	t.Parallel()
-	endpoint, client := serve(t, 5)
+	endpoint, client := startMember(t, 5)
 	dest := t.TempDir()
-	gone := (&relay{to: client, gone: "gone"}).serve(t)
-	if m := take(t, gone, "b", dest, nil); m.Format != firstFormat || len(names(t, filepath.Join(dest, "b"))) != 2 {
-		t.Errorf("the manifest is %+v, with %v", m, names(t, filepath.Join(dest, "b")))
+	gone := (&relay{to: client, deletedKeyspace: "gone"}).serve(t)
+	if m := take(t, gone, "b", dest, nil); m.Format != firstFormat || len(listDir(t, filepath.Join(dest, "b"))) != 2 {
+		t.Errorf("the manifest is %+v, with %v", m, listDir(t, filepath.Join(dest, "b")))
 	}
 	addKeyspace(t, endpoint, client, "a", 5)
 	if m := take(t, gone, "c", dest, func(o *TakeOptions) { o.Verify = VerifiedRestoreTest }); m.Keyspaces.Count != 1 {
@@ -319,17 +319,17 @@ func TestKeyspaceDeletedMeanwhile(t *testing.T) {
 // The name lock is written before the member creates its snapshot, because the snapshot occupies space on the
 // member until it is sent. The member catches up after that, so the snapshot includes the writes made while
 // the destination was slow.
-func TestClaimComesBeforeTheSnapshot(t *testing.T) {
+func TestNameLockPrecedesSnapshot(t *testing.T) {
 	t.Parallel()
-	_, client := serve(t, 5)
+	_, client := startMember(t, 5)
 	dest := t.TempDir()
 	r := &relay{to: client, snapshot: func([]byte, uint64) error {
-		if len(names(t, dest)) == 0 {
+		if len(listDir(t, dest)) == 0 {
 			t.Error("the member sends a snapshot, and there is no claim yet")
 		}
 		return nil
 	}, beforeRange: func() {
-		if len(names(t, dest)) == 0 {
+		if len(listDir(t, dest)) == 0 {
 			t.Error("the member catches up, and there is no claim yet")
 		}
 	}}
@@ -337,15 +337,15 @@ func TestClaimComesBeforeTheSnapshot(t *testing.T) {
 }
 
 // A full scratch directory or a failing destination does not cause a retry with another member.
-func TestFailingDestinationIsAskedOnce(t *testing.T) {
+func TestDestinationFailureIsNotRetried(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
-	k, err := newTaker(takeOptions(t, endpoint, "b", t.TempDir()))
+	endpoint, _ := startMember(t, 5)
+	k, err := newBackupWriter(takeOptions(t, endpoint, "b", t.TempDir()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var puts []string
-	k.to = filling{k.to, &puts}
+	k.dest = fillingStore{k.dest, &puts}
 	_, err = k.run(t.Context())
 	wantReason(t, "a full storage", err, failure.DestinationFull)
 	if len(puts) != 1 {
@@ -354,14 +354,14 @@ func TestFailingDestinationIsAskedOnce(t *testing.T) {
 }
 
 // fillingStore accepts the name lock, and then runs out of space partway through an object.
-type filling struct {
+type fillingStore struct {
 	destination.Store
 	puts *[]string
 }
 
-func (f filling) Put(ctx context.Context, name string, r io.Reader, most int64) error {
-	if strings.Contains(name, claimPrefix) {
-		return f.Store.Put(ctx, name, r, most)
+func (f fillingStore) Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error {
+	if strings.Contains(name, lockPrefix) {
+		return f.Store.Put(ctx, name, r, maxBytes)
 	}
 	*f.puts = append(*f.puts, name)
 	_, _ = io.CopyN(io.Discard, r, 10)

@@ -12,7 +12,7 @@ import (
 )
 
 // checkDataDir returns the check report of a restored data directory.
-func checked(t *testing.T, dir string) *check.Report {
+func checkDataDir(t *testing.T, dir string) *check.Report {
 	t.Helper()
 	r, err := check.Run(check.Options{DataDir: dir})
 	if err != nil {
@@ -24,10 +24,10 @@ func checked(t *testing.T, dir string) *check.Report {
 // Only a backup with several keyspaces uses format 2. A restore reproduces all keyspaces exactly.
 func TestKeyspacesAreRestored(t *testing.T) {
 	t.Parallel()
-	endpoint, client := serve(t, 3)
+	endpoint, client := startMember(t, 3)
 	dest := t.TempDir()
-	if m := take(t, endpoint, "none", dest, nil); m.Format != firstFormat || len(names(t, filepath.Join(dest, "none"))) != 2 {
-		t.Errorf("without other keyspaces the manifest is %+v, with %v", m, names(t, filepath.Join(dest, "none")))
+	if m := take(t, endpoint, "none", dest, nil); m.Format != firstFormat || len(listDir(t, filepath.Join(dest, "none"))) != 2 {
+		t.Errorf("without other keyspaces the manifest is %+v, with %v", m, listDir(t, filepath.Join(dest, "none")))
 	}
 	for i, name := range []string{"a", "gone", "z"} {
 		own := addKeyspace(t, endpoint, client, name, 10*i+4)
@@ -49,10 +49,10 @@ func TestKeyspacesAreRestored(t *testing.T) {
 		if _, err := Restore(t.Context(), o); err != nil {
 			t.Fatal(err)
 		}
-		if left := names(t, filepath.Dir(o.Member.DataDir)); !slices.Equal(left, []string{"data"}) {
+		if left := listDir(t, filepath.Dir(o.Member.DataDir)); !slices.Equal(left, []string{"data"}) {
 			t.Errorf("the restore leaves %v", left)
 		}
-		dirs = append(dirs, checked(t, o.Member.DataDir))
+		dirs = append(dirs, checkDataDir(t, o.Member.DataDir))
 	}
 	for i, name := range []string{"a", "z"} {
 		keys := int64(20*i + 4)
@@ -67,7 +67,7 @@ func TestKeyspacesAreRestored(t *testing.T) {
 	if err := Delete(t.Context(), "two", destination.Location{URL: dest}, ""); err != nil {
 		t.Fatal(err)
 	}
-	if left := names(t, dest); !slices.Equal(left, []string{"none"}) {
+	if left := listDir(t, dest); !slices.Equal(left, []string{"none"}) {
 		t.Errorf("after the deletion there is %v", left)
 	}
 }
@@ -81,7 +81,7 @@ func TestEveryFormatIsRestored(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m, r := done.Manifest, checked(t, o.Member.DataDir)
+		m, r := done.Manifest, checkDataDir(t, o.Member.DataDir)
 		if m.Format != format || m.Keys == 0 || r.Keys != m.Keys || r.Revision != m.Revision || r.Hash != m.Hash {
 			t.Errorf("the backup %+v is restored as %+v", m, r)
 		}

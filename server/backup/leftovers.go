@@ -13,12 +13,14 @@ import (
 
 // commitMarkerFile is the base name of the commit marker, which a process writes just before its manifest.
 // The manifest may arrive at any time after that, so later attempts do not delete that process's objects.
-const lastStepFile = "completing"
+const commitMarkerFile = "completing"
 
-// cleanTimeout limits how long the cleanup after a failed backup may take.
-const cleanTimeout = 15 * time.Second
+// cleanupTimeout limits how long the cleanup after a failed backup may take.
+const cleanupTimeout = 15 * time.Second
 
-func (m *Manifest) lastStep() string { return path.Join(m.Name, m.attemptName(lastStepFile)) }
+func (m *Manifest) commitMarkerName() string {
+	return path.Join(m.Name, m.withAttempt(commitMarkerFile))
+}
 
 // deleteEarlierAttempts deletes the files left by earlier processes. before lists the files that existed
 // before the name lock was written, and own is the ownership that the earlier lock proves. The objects of a
@@ -27,34 +29,34 @@ func (m *Manifest) lastStep() string { return path.Join(m.Name, m.attemptName(la
 //
 // Some object stores return stale listings, so the markers are read by name. The manifest is read last,
 // because a process writes its manifest before it deletes its commit marker.
-func (t *taker) removeEarlier(ctx context.Context, before []string, own ownership) error {
-	if len(before) == 0 || !own.marked {
+func (t *backupWriter) deleteEarlierAttempts(ctx context.Context, before []string, own ownership) error {
+	if len(before) == 0 || !own.hasProof {
 		return nil
 	}
-	if err := own.prove(ctx, t.to, t.o.Name, before); err != nil {
+	if err := own.prove(ctx, t.dest, t.opts.Name, before); err != nil {
 		return err
 	}
-	kept := map[string]bool{t.m.Attempt: true}
+	keepAttempt := map[string]bool{t.manifest.Attempt: true}
 	for _, file := range before {
 		attempt, ok := own.attemptOf(file)
-		if _, known := kept[attempt]; !ok || known {
+		if _, known := keepAttempt[attempt]; !ok || known {
 			continue
 		}
-		m := Manifest{Name: t.o.Name, Attempt: attempt}
-		r, _, err := t.to.Open(ctx, m.lastStep())
+		m := Manifest{Name: t.opts.Name, Attempt: attempt}
+		r, _, err := t.dest.Open(ctx, m.commitMarkerName())
 		if err == nil {
 			_ = r.Close() // nothing was read
 		} else if failure.ReasonOf(err) != failure.NotFound {
 			return err
 		}
-		kept[attempt] = err == nil
+		keepAttempt[attempt] = err == nil
 	}
-	if _, err := t.existing(ctx); err != nil {
+	if _, err := t.checkNotExists(ctx); err != nil {
 		return err
 	}
-	return removeObjects(ctx, t.to, t.o.Name, before, func(file string) bool {
+	return deleteObjects(ctx, t.dest, t.opts.Name, before, func(file string) bool {
 		attempt, ok := own.attemptOf(file)
-		return ok && !kept[attempt]
+		return ok && !keepAttempt[attempt]
 	})
 }
 
@@ -65,53 +67,53 @@ func (t *taker) removeEarlier(ctx context.Context, before []string, own ownershi
 // The name lock is deleted last, because another cluster may use the name from then on. The lock is kept if
 // delayed requests could still modify objects, because the next process switches to different object names
 // only if the directory is not empty.
-func (t *taker) takeBack(ctx context.Context) error {
-	if t.claimed == "" || t.unanswered {
+func (t *backupWriter) cleanUp(ctx context.Context) error {
+	if t.lockName == "" || t.commitUncertain {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	if by, err := t.claimedBy(ctx); err != nil || by != "" && !t.mayGoOn(by) {
+	if content, err := t.readLock(ctx); err != nil || content != "" && !t.holdsLock(content) {
 		return err
 	}
-	if t.stored {
-		_, err := readManifest(ctx, t.to, t.o.Name, "")
+	if t.uploadStarted {
+		_, err := readManifest(ctx, t.dest, t.opts.Name, "")
 		if failure.ReasonOf(err) == failure.NotFound {
-			err = t.removeOwn(ctx)
+			err = t.deleteOwnObjects(ctx)
 		}
 		if err != nil {
 			return fmt.Errorf("clean up the incomplete backup: %w", err)
 		}
 	}
-	if t.late {
+	if t.requestsMayBeInFlight {
 		return nil
 	}
-	return t.unclaim(ctx)
+	return t.releaseNameLock(ctx)
 }
 
-func (t *taker) removeOwn(ctx context.Context) error {
-	files, err := t.to.Files(ctx, t.o.Name)
+func (t *backupWriter) deleteOwnObjects(ctx context.Context) error {
+	files, err := t.dest.Files(ctx, t.opts.Name)
 	if err != nil {
 		return err
 	}
 	own := ownership{proven: t.published}
-	own.addMarker(t.process)
-	return removeObjects(ctx, t.to, t.o.Name, files, func(file string) bool {
+	own.addMarker(t.lockContent)
+	return deleteObjects(ctx, t.dest, t.opts.Name, files, func(file string) bool {
 		attempt, ok := own.attemptOf(file)
-		return ok && attempt == t.m.Attempt
+		return ok && attempt == t.manifest.Attempt
 	})
 }
 
 // deleteObjects deletes the files of a backup for which match returns true, and aborts their interrupted
 // uploads. files must be sorted. It is processed in reverse, so that a commit marker outlives the objects
 // that it lists.
-func removeObjects(ctx context.Context, s destination.Store, name string, files []string, chosen func(file string) bool) error {
+func deleteObjects(ctx context.Context, s destination.Store, name string, files []string, match func(file string) bool) error {
 	for _, file := range slices.Backward(files) {
-		if chosen(file) {
+		if match(file) {
 			if err := s.Delete(ctx, path.Join(name, file)); err != nil {
 				return err
 			}
 		}
 	}
-	return s.AbortUploads(ctx, name, func(file string) bool { return chosen(file + destination.PartInfix + "00000") }) // match an interrupted upload like a part file
+	return s.AbortUploads(ctx, name, func(file string) bool { return match(file + destination.PartInfix + "00000") }) // match an interrupted upload like a part file
 }

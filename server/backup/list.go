@@ -39,26 +39,26 @@ func List(ctx context.Context, from destination.Location, logger *slog.Logger) (
 // findManifest reads the manifest of a backup. The operator stores each backup in its own directory,
 // NAMESPACE/CLUSTER/BACKUP/ID; name may omit the ID if that leaves only one candidate. If clusterID is not
 // empty, only backups of that cluster are considered.
-func find(ctx context.Context, s destination.Store, name, clusterID string) (*Manifest, error) {
+func findManifest(ctx context.Context, s destination.Store, name, clusterID string) (*Manifest, error) {
 	m, err := readManifest(ctx, s, name, clusterID)
 	if r := failure.ReasonOf(err); err == nil || r != failure.NotFound && r != failure.WrongCluster {
 		return m, err
 	}
 	var all []string
-	listed := s.ListBackups(ctx, name, func(below string) error {
-		if path.Dir(below) != name {
+	listErr := s.ListBackups(ctx, name, func(candidate string) error {
+		if path.Dir(candidate) != name {
 			return nil
 		}
-		other, err := readManifest(ctx, s, below, clusterID)
+		other, err := readManifest(ctx, s, candidate, clusterID)
 		if failure.ReasonOf(err) == failure.WrongCluster {
 			return nil
 		}
-		m, all = other, append(all, below)
+		m, all = other, append(all, candidate)
 		return err
 	})
 	switch {
-	case listed != nil:
-		return nil, listed
+	case listErr != nil:
+		return nil, listErr
 	case len(all) == 0:
 		return nil, err
 	case len(all) > 1:

@@ -51,8 +51,8 @@ const defaultKeyspace = changefeed.DefaultName
 
 // Load verifies a backup and then replaces the contents of a running keyspace with it. The keyspace is
 // unchanged until the new contents are complete, so Load can be retried at any time.
-func Load(ctx context.Context, o LoadOptions) (*Restored, error) {
-	err := errors.Join(checkClusterID(o.ClusterID), checkSourceName(o.Name), o.Members.validate(), checkUntil(o.Until, o.EtcdSnapshot))
+func Load(ctx context.Context, o LoadOptions) (*Result, error) {
+	err := errors.Join(checkClusterID(o.ClusterID), checkSourceName(o.Name), o.Members.validate(), checkTarget(o.Until, o.EtcdSnapshot))
 	if err == nil && o.EtcdSnapshot && (o.ClusterID != "" || o.Keyspace != "") {
 		err = failure.Errorf(failure.InvalidArgument, "--cluster-id and --keyspace cannot be used with --etcd-snapshot: a snapshot "+
 			"file contains one keyspace and no cluster ID")
@@ -60,17 +60,17 @@ func Load(ctx context.Context, o LoadOptions) (*Restored, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &loader{verifier: verifier{logger: o.Logger}, o: o}
-	if l.keys, err = o.Codec.identities(); err != nil {
+	l := &loader{verifier: verifier{logger: o.Logger}, opts: o}
+	if l.identities, err = o.Codec.identities(); err != nil {
 		return nil, err
 	}
 	if l.from, err = o.From.Open(); err != nil {
 		return nil, err
 	}
-	if l.members, err = newCluster(o.Members, o.Logger); err != nil {
+	if l.selector, err = newMemberSelector(o.Members, o.Logger); err != nil {
 		return nil, err
 	}
-	if l.scratch, err = newScratch(o.Scratch); err != nil {
+	if l.scratch, err = newScratchDir(o.Scratch); err != nil {
 		return nil, err
 	}
 	defer l.scratch.close(o.Logger)
@@ -80,13 +80,13 @@ func Load(ctx context.Context, o LoadOptions) (*Restored, error) {
 // loader holds the state of one call of Load.
 type loader struct {
 	verifier
-	o       LoadOptions
-	members *cluster
+	opts     LoadOptions
+	selector *memberSelector
 	// point is the recovery point if the source is a change archive, and nil otherwise.
-	moment *pitr.Point
+	point *pitr.Point
 }
 
-func (l *loader) load(ctx context.Context) (*Restored, error) {
+func (l *loader) load(ctx context.Context) (*Result, error) {
 	if err := l.from.Check(ctx, false); err != nil {
 		return nil, err
 	}
@@ -95,94 +95,94 @@ func (l *loader) load(ctx context.Context) (*Restored, error) {
 		return nil, err
 	}
 	_ = client.Close() // the client was only used to test the connection
-	file, err := l.file(ctx)
+	file, err := l.prepareSnapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
-	l.logger.Info("backup verified; loading it into the keyspace", "backup", l.o.Name, "endpoints", l.o.Members.Endpoints)
+	l.logger.Info("backup verified; loading it into the keyspace", "backup", l.opts.Name, "endpoints", l.opts.Members.Endpoints)
 	k, err := l.replace(ctx, file)
 	if err != nil {
 		return nil, err
 	}
-	return &Restored{Manifest: l.m, Revision: k.Revision, Until: l.moment}, nil
+	return &Result{Manifest: l.manifest, Revision: k.Revision, Point: l.point}, nil
 }
 
 // prepareSnapshot verifies the whole backup against its manifest and returns the local path of the snapshot
 // to load.
-func (l *loader) file(ctx context.Context) (string, error) {
-	if l.o.EtcdSnapshot {
-		file, _, err := l.bareFile(ctx, l.o.Name)
+func (l *loader) prepareSnapshot(ctx context.Context) (string, error) {
+	if l.opts.EtcdSnapshot {
+		file, _, err := l.fetchRawSnapshot(ctx, l.opts.Name)
 		if err == nil {
 			file, err = decompress(ctx, file, func() (string, error) { return l.scratch.dir, nil })
 		}
 		if err == nil {
-			_, err = inspect(file, etcdsnap.HashIfPresent)
-			err = nameSource(failure.SnapshotFile(err), file, l.from, l.o.Name)
+			_, err = inspectSnapshot(file, etcdsnap.HashIfPresent)
+			err = replaceTempPath(failure.SnapshotFile(err), file, l.from, l.opts.Name)
 		}
 		return file, err
 	}
-	if l.o.Until.IsSet() {
-		return l.fileOfMoment(ctx)
+	if l.opts.Until.IsSet() {
+		return l.snapshotFromArchive(ctx)
 	}
 	var err error
-	if l.m, err = find(ctx, l.from, l.o.Name, l.o.ClusterID); err != nil {
-		return "", hintAtChanges(ctx, l.from, l.o.Name, err)
+	if l.manifest, err = findManifest(ctx, l.from, l.opts.Name, l.opts.ClusterID); err != nil {
+		return "", explainIfArchive(ctx, l.from, l.opts.Name, err)
 	}
-	if err := checkKeys(l.m, l.keys); err != nil {
+	if err := checkIdentities(l.manifest, l.identities); err != nil {
 		return "", err
 	}
-	name := l.keyspace()
+	name := l.sourceKeyspace()
 	if name != defaultKeyspace {
-		if err := unpack(ctx, l.from, l.m, l.m.snapshot(), l.keys, io.Discard); err != nil {
+		if err := readObject(ctx, l.from, l.manifest, l.manifest.snapshotObject(), l.identities, io.Discard); err != nil {
 			return "", err
 		}
-		return l.other(ctx, name)
+		return l.extractKeyspace(ctx, name)
 	}
 	file := filepath.Join(l.scratch.dir, snapshotFile)
-	if err := checkFree(l.scratch.dir, l.m.SnapshotBytes); err != nil {
+	if err := checkFreeSpace(l.scratch.dir, l.manifest.SnapshotBytes); err != nil {
 		return "", err
 	}
-	if err := unpackTo(ctx, l.from, l.m, l.keys, file); err != nil {
+	if err := extractSnapshot(ctx, l.from, l.manifest, l.identities, file); err != nil {
 		return "", err
 	}
-	if l.m.Keyspaces.Count > 0 {
-		if err := unpack(ctx, l.from, l.m, l.m.keyspaces(), l.keys, io.Discard); err != nil {
+	if l.manifest.Keyspaces.Count > 0 {
+		if err := readObject(ctx, l.from, l.manifest, l.manifest.keyspacesObject(), l.identities, io.Discard); err != nil {
 			return "", err
 		}
 	}
-	return file, checkContents(l.m, file)
+	return file, checkContents(l.manifest, file)
 }
 
 // snapshotFromArchive is the equivalent of prepareSnapshot for a change archive.
-func (l *loader) fileOfMoment(ctx context.Context) (string, error) {
-	g := pitr.NewQuery(l.o.Until, cmp.Or(l.o.Keyspace, l.address()), true)
-	if l.o.Keyspace == "" {
+func (l *loader) snapshotFromArchive(ctx context.Context) (string, error) {
+	g := pitr.NewQuery(l.opts.Until, cmp.Or(l.opts.Keyspace, l.endpointKeyspace()), true)
+	if l.opts.Keyspace == "" {
 		g = g.PreferOwnKeyspace()
 	}
 	file := filepath.Join(l.scratch.dir, snapshotFile)
-	done, _, err := unpackPoint(ctx, pitr.Archive{Store: l.from, Name: l.o.Name, Identities: l.keys}, g, l.o.ClusterID, file, "", l.logger)
+	done, _, err := extractPoint(ctx, pitr.Archive{Store: l.from, Name: l.opts.Name, Identities: l.identities}, g, l.opts.ClusterID, file, "", l.logger)
 	if err != nil {
 		return "", err
 	}
-	l.m, l.moment = done.Manifest, done.Until
+	l.manifest, l.point = done.Manifest, done.Point
 	return file, nil
 }
 
 // sourceKeyspace returns the name of the keyspace to read from the backup.
-func (l *loader) keyspace() string {
-	if l.o.Keyspace != "" {
-		return l.o.Keyspace
+func (l *loader) sourceKeyspace() string {
+	if l.opts.Keyspace != "" {
+		return l.opts.Keyspace
 	}
-	if l.m.Keyspaces.Count == 0 {
+	if l.manifest.Keyspaces.Count == 0 {
 		return defaultKeyspace
 	}
-	return l.address()
+	return l.endpointKeyspace()
 }
 
 // endpointKeyspace returns the first DNS label of the endpoint, which is the keyspace name in a keyspace's
 // address.
-func (l *loader) address() string {
-	u, err := url.Parse(l.o.Members.Endpoints[0])
+func (l *loader) endpointKeyspace() string {
+	u, err := url.Parse(l.opts.Members.Endpoints[0])
 	if err != nil {
 		return "" // unreachable: Members.validate rejects such a URL
 	}
@@ -191,58 +191,58 @@ func (l *loader) address() string {
 }
 
 // extractKeyspace extracts one non-default keyspace and returns the path of its snapshot.
-func (l *loader) other(ctx context.Context, name string) (string, error) {
-	all, err := unpackSome(ctx, l.from, l.m, l.keys, filepath.Join(l.scratch.dir, "keyspaces"), func(k string) bool { return k == name })
+func (l *loader) extractKeyspace(ctx context.Context, name string) (string, error) {
+	all, err := extractSelectedKeyspaces(ctx, l.from, l.manifest, l.identities, filepath.Join(l.scratch.dir, "keyspaces"), func(k string) bool { return k == name })
 	if err != nil {
 		return "", err
 	}
 	names := []string{defaultKeyspace}
 	for _, k := range all {
 		if k.file != "" {
-			_, err := inspect(k.file, etcdsnap.HashVerified)
+			_, err := inspectSnapshot(k.file, etcdsnap.HashVerified)
 			return k.file, failure.SnapshotFile(err)
 		}
 		names = append(names, k.Name)
 	}
-	if len(names) > maxNamed {
-		names = append(slices.Clip(names[:maxNamed]), fmt.Sprintf("and %d more", len(names)-maxNamed))
+	if len(names) > maxListedKeyspaces {
+		names = append(slices.Clip(names[:maxListedKeyspaces]), fmt.Sprintf("and %d more", len(names)-maxListedKeyspaces))
 	}
-	return "", failure.Errorf(failure.NotFound, "backup %q has no keyspace %q; use --keyspace to select one of: %s", l.o.Name, name, strings.Join(names, ", "))
+	return "", failure.Errorf(failure.NotFound, "backup %q has no keyspace %q; use --keyspace to select one of: %s", l.opts.Name, name, strings.Join(names, ", "))
 }
 
 // maxListedKeyspaces limits the number of keyspace names in an error message.
-const maxNamed = 10
+const maxListedKeyspaces = 10
 
 // extendedConnectTimeout is the connection timeout for the second attempt. The DNS name of a new keyspace may
 // not resolve yet, and a failed restore has to be recreated manually.
-const loadPatience = 30 * time.Second
+const extendedConnectTimeout = 30 * time.Second
 
 // connect returns a client for one of the members. If none responds in time, it retries once with a longer
 // timeout.
 func (l *loader) connect(ctx context.Context) (*clientv3.Client, error) {
 	client, err := l.connectOnce(ctx)
-	if failure.ReasonOf(err) != failure.Unreachable || ctx.Err() != nil || l.members.patience == loadPatience {
+	if failure.ReasonOf(err) != failure.Unreachable || ctx.Err() != nil || l.selector.timeout == extendedConnectTimeout {
 		return client, err
 	}
-	l.logger.Warn("no member responded; retrying with a longer timeout", "time", loadPatience, "error", err)
-	l.members.patience = loadPatience
+	l.logger.Warn("no member responded; retrying with a longer timeout", "time", extendedConnectTimeout, "error", err)
+	l.selector.timeout = extendedConnectTimeout
 	return l.connectOnce(ctx)
 }
 
 // connectOnce returns a client for the first member that responds.
 func (l *loader) connectOnce(ctx context.Context) (*clientv3.Client, error) {
 	var errs []error
-	for _, e := range l.o.Members.Endpoints {
-		client, err := l.members.login(ctx, e)
+	for _, e := range l.opts.Members.Endpoints {
+		client, err := l.selector.login(ctx, e)
 		if err == nil {
-			if _, err = l.members.askStatus(ctx, client); err == nil {
+			if _, err = l.selector.requestStatus(ctx, client); err == nil {
 				return client, nil
 			}
 			err = errors.Join(err, client.Close())
 		}
 		errs = append(errs, fmt.Errorf("%s: %w", e, err))
 	}
-	return nil, failure.Errorf(memberReason(errs...), "no member is reachable: %w", errors.Join(errs...))
+	return nil, failure.Errorf(memberFailureReason(errs...), "no member is reachable: %w", errors.Join(errs...))
 }
 
 // replace replaces the keyspace's contents with a snapshot file.
@@ -263,7 +263,7 @@ func (l *loader) replace(ctx context.Context, file string) (*metastorepb.Keyspac
 	defer func() { _ = client.Close() }() // the upload has finished or failed
 	done, err := l.upload(ctx, metastorepb.NewKeyspacesClient(client.ActiveConnection()), f, !etcdsnap.HasHash(info.Size()))
 	if err != nil {
-		return nil, failure.Errorf(loadReason(err), "replace the contents of the keyspace: %w", err)
+		return nil, failure.Errorf(importFailureReason(err), "replace the contents of the keyspace: %w", err)
 	}
 	if done.Leaseless > 0 {
 		l.logger.Warn("some keys were loaded without their lease, which the backup does not contain", "keys", done.Leaseless)
@@ -272,7 +272,7 @@ func (l *loader) replace(ctx context.Context, file string) (*metastorepb.Keyspac
 }
 
 // noSpaceRetryDelay is the delay between two uploads while the members lack the space to receive the file.
-const roomPause = 10 * time.Second
+const noSpaceRetryDelay = 10 * time.Second
 
 // upload sends the file, and retries for as long as other imports occupy the space that it needs.
 func (l *loader) upload(ctx context.Context, s metastorepb.KeyspacesClient, f io.ReadSeeker, skipHashCheck bool) (*metastorepb.KeyspaceImportResponse, error) {
@@ -281,11 +281,11 @@ func (l *loader) upload(ctx context.Context, s metastorepb.KeyspacesClient, f io
 		if status.Code(err) != codes.Unavailable || status.Convert(err).Message() != metastorepb.NoRoomNow {
 			return done, err
 		}
-		l.logger.Warn("the members currently lack the space to receive the backup; will retry", "after", roomPause)
+		l.logger.Warn("the members currently lack the space to receive the backup; will retry", "after", noSpaceRetryDelay)
 		select {
 		case <-ctx.Done():
 			return nil, err
-		case <-time.After(roomPause):
+		case <-time.After(noSpaceRetryDelay):
 		}
 		if _, err := f.Seek(0, io.SeekStart); err != nil {
 			return nil, err
@@ -293,7 +293,7 @@ func (l *loader) upload(ctx context.Context, s metastorepb.KeyspacesClient, f io
 	}
 }
 
-func loadReason(err error) failure.Reason {
+func importFailureReason(err error) failure.Reason {
 	switch status.Code(err) {
 	case codes.ResourceExhausted:
 		return failure.NoSpace
@@ -310,7 +310,7 @@ func loadReason(err error) failure.Reason {
 }
 
 // uploadChunkBytes is the amount of file data in each import request.
-const uploadBytes = 64 << 10
+const uploadChunkBytes = 64 << 10
 
 // Upload streams a snapshot file to the Import RPC, which imports or restores a keyspace. first is the first
 // request of the stream and carries the options.
@@ -322,7 +322,7 @@ func Upload(ctx context.Context, s metastorepb.KeyspacesClient, file io.Reader, 
 		return nil, err
 	}
 	for r := first; ; r = new(metastorepb.KeyspaceImportRequest) {
-		b := make([]byte, uploadBytes)
+		b := make([]byte, uploadChunkBytes)
 		n, err := io.ReadFull(file, b)
 		ended := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 		if err != nil && !ended {

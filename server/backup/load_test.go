@@ -15,29 +15,29 @@ import (
 )
 
 // noSpaceClient rejects the first uploads for lack of space, and then accepts one.
-type crowded struct {
+type noSpaceClient struct {
 	metastorepb.KeyspacesClient
 	refusals int
 	refusal  error
 	uploads  []string
 }
 
-type crowdedUpload struct {
+type noSpaceUpload struct {
 	grpc.ClientStreamingClient[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse]
-	to *crowded
+	to *noSpaceClient
 }
 
-func (c *crowded) Import(context.Context, ...grpc.CallOption) (grpc.ClientStreamingClient[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse], error) {
+func (c *noSpaceClient) Import(context.Context, ...grpc.CallOption) (grpc.ClientStreamingClient[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse], error) {
 	c.uploads = append(c.uploads, "")
-	return &crowdedUpload{to: c}, nil
+	return &noSpaceUpload{to: c}, nil
 }
 
-func (u *crowdedUpload) Send(r *metastorepb.KeyspaceImportRequest) error {
+func (u *noSpaceUpload) Send(r *metastorepb.KeyspaceImportRequest) error {
 	u.to.uploads[len(u.to.uploads)-1] += string(r.Blob)
 	return nil
 }
 
-func (u *crowdedUpload) CloseAndRecv() (*metastorepb.KeyspaceImportResponse, error) {
+func (u *noSpaceUpload) CloseAndRecv() (*metastorepb.KeyspaceImportResponse, error) {
 	if len(u.to.uploads) <= u.to.refusals {
 		return nil, u.to.refusal
 	}
@@ -46,7 +46,7 @@ func (u *crowdedUpload) CloseAndRecv() (*metastorepb.KeyspaceImportResponse, err
 
 // Load waits while other imports occupy the space it needs. It does not retry an upload that is rejected for
 // another reason.
-func TestLoadWaitsForRoom(t *testing.T) {
+func TestLoadWaitsForFreeSpace(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		refusal error
@@ -58,7 +58,7 @@ func TestLoadWaitsForRoom(t *testing.T) {
 		{status.Error(codes.ResourceExhausted, "no room"), 1, codes.ResourceExhausted},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			to := &crowded{refusals: 3, refusal: c.refusal}
+			to := &noSpaceClient{refusals: 3, refusal: c.refusal}
 			l := &loader{verifier: verifier{logger: slog.New(slog.DiscardHandler)}}
 			_, err := l.upload(t.Context(), to, strings.NewReader("all of it"), true)
 			if status.Code(err) != c.code || len(to.uploads) != c.uploads || to.uploads[c.uploads-1] != "all of it" {

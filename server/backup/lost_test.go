@@ -15,23 +15,23 @@ import (
 
 // After a member fails during an upload, the next snapshot is spooled first, so that the next member has to
 // hold its snapshot only briefly.
-func TestSnapshotIsCopiedAfterLoss(t *testing.T) {
+func TestSnapshotIsSpooledAfterMemberFailure(t *testing.T) {
 	t.Parallel()
-	endpoint, client := serve(t, 50)
+	endpoint, client := startMember(t, 50)
 	addKeyspace(t, endpoint, client, "a", 5)
 	parts := 0
 	r := &relay{to: client, snapshot: func([]byte, uint64) error {
 		parts++
-		return errAt(parts == 2, errors.New("lost"))
+		return errIf(parts == 2, errors.New("lost"))
 	}}
-	k, err := newTaker(takeOptions(t, r.serve(t), "b", t.TempDir()))
+	k, err := newBackupWriter(takeOptions(t, r.serve(t), "b", t.TempDir()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var copied []int // number of spool files before each upload
-	k.to = meanwhile{Store: k.to, before: func(name string) {
+	k.dest = hookStore{Store: k.dest, before: func(name string) {
 		if strings.HasPrefix(path.Base(name), snapshotFile) {
-			copied = append(copied, len(names(t, k.scratch.dir)))
+			copied = append(copied, len(listDir(t, k.scratch.dir)))
 		}
 	}}
 	m, err := k.run(t.Context())
@@ -44,22 +44,22 @@ func TestSnapshotIsCopiedAfterLoss(t *testing.T) {
 }
 
 // A spooled snapshot is uploaded only after its hash is known.
-func TestCopyWaitsForTheHash(t *testing.T) {
+func TestSpooledUploadWaitsForHash(t *testing.T) {
 	t.Parallel()
-	_, client := serve(t, 50)
+	_, client := startMember(t, 50)
 	asked, uploads := 0, 0
-	r := &relay{to: client, silent: true, beforeHash: func() {
+	r := &relay{to: client, omitHeader: true, beforeHash: func() {
 		if asked++; asked == 1 {
 			if _, err := client.Compact(t.Context(), 3); err != nil {
 				t.Error(err)
 			}
 		}
 	}}
-	k, err := newTaker(takeOptions(t, r.serve(t), "b", t.TempDir()))
+	k, err := newBackupWriter(takeOptions(t, r.serve(t), "b", t.TempDir()))
 	if err != nil {
 		t.Fatal(err)
 	}
-	k.to = meanwhile{Store: k.to, before: func(name string) {
+	k.dest = hookStore{Store: k.dest, before: func(name string) {
 		if strings.HasPrefix(path.Base(name), snapshotFile) {
 			uploads++
 		}
@@ -70,19 +70,19 @@ func TestCopyWaitsForTheHash(t *testing.T) {
 }
 
 // lockOnlyStore accepts only the name lock.
-type claimsOnly struct{ destination.Store }
+type lockOnlyStore struct{ destination.Store }
 
-func (f claimsOnly) Put(ctx context.Context, name string, r io.Reader, most int64) error {
-	if strings.Contains(name, claimPrefix) {
-		return f.Store.Put(ctx, name, r, most)
+func (f lockOnlyStore) Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error {
+	if strings.Contains(name, lockPrefix) {
+		return f.Store.Put(ctx, name, r, maxBytes)
 	}
 	return failure.Errorf(failure.DestinationFull, "no room")
 }
 
 // A destination error is returned immediately, even if the member has stalled.
-func TestRefusedWhileMemberIsSilent(t *testing.T) {
+func TestDestinationErrorWhileMemberStalls(t *testing.T) {
 	t.Parallel()
-	_, client := serve(t, 5)
+	_, client := startMember(t, 5)
 	done, first := make(chan struct{}), true
 	r := &relay{to: client, snapshot: func([]byte, uint64) error {
 		if !first {
@@ -91,11 +91,11 @@ func TestRefusedWhileMemberIsSilent(t *testing.T) {
 		first = false
 		return nil
 	}}
-	k, err := newTaker(takeOptions(t, r.serve(t), "b", t.TempDir()))
+	k, err := newBackupWriter(takeOptions(t, r.serve(t), "b", t.TempDir()))
 	if err != nil {
 		t.Fatal(err)
 	}
-	k.to = claimsOnly{k.to}
+	k.dest = lockOnlyStore{k.dest}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	_, err = k.run(ctx)

@@ -101,13 +101,13 @@ type object struct {
 }
 
 // snapshotObject returns the object that holds the default keyspace.
-func (m *Manifest) snapshot() object {
+func (m *Manifest) snapshotObject() object {
 	return object{m.objectName(snapshotFile), m.SnapshotBytes, m.StoredBytes, m.SnapshotSHA256, m.StoredSHA256}
 }
 
 // keyspacesObject returns the object that holds the non-default keyspaces. It exists only if Keyspaces.Count
 // is not 0.
-func (m *Manifest) keyspaces() object {
+func (m *Manifest) keyspacesObject() object {
 	k := &m.Keyspaces
 	return object{m.objectName(keyspacesFile), k.ArchiveBytes, k.StoredBytes, k.ArchiveSHA256, k.StoredSHA256}
 }
@@ -115,13 +115,13 @@ func (m *Manifest) keyspaces() object {
 // objects returns all objects except the manifest.
 func (m *Manifest) objects() []object {
 	if m.Keyspaces.Count == 0 {
-		return []object{m.snapshot()}
+		return []object{m.snapshotObject()}
 	}
-	return []object{m.snapshot(), m.keyspaces()}
+	return []object{m.snapshotObject(), m.keyspacesObject()}
 }
 
 // withAttempt appends the attempt ID, if there is one, to a file name.
-func (m *Manifest) attemptName(file string) string {
+func (m *Manifest) withAttempt(file string) string {
 	if m.Attempt == "" {
 		return file
 	}
@@ -131,7 +131,7 @@ func (m *Manifest) attemptName(file string) string {
 // objectName returns the name of a file at the destination, including the attempt ID and the codec
 // extensions.
 func (m *Manifest) objectName(file string) string {
-	file = m.attemptName(file)
+	file = m.withAttempt(file)
 	if m.Compression == CompressionZstd {
 		file += ".zst"
 	}
@@ -142,7 +142,7 @@ func (m *Manifest) objectName(file string) string {
 }
 
 // minFormat returns the oldest format that can represent the backup.
-func (m *Manifest) format() int {
+func (m *Manifest) minFormat() int {
 	switch {
 	case m.Attempt != "":
 		return attemptFormat
@@ -184,7 +184,7 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	if !idPattern.MatchString(m.ClusterID) { // the ID becomes part of a file name
 		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid cluster ID %q", manifestFile, m.ClusterID)
 	}
-	if m.Format != m.format() || m.Compression != CompressionZstd && m.Compression != CompressionNone || m.Encryption != "" && m.Encryption != EncryptionAge {
+	if m.Format != m.minFormat() || m.Compression != CompressionZstd && m.Compression != CompressionNone || m.Encryption != "" && m.Encryption != EncryptionAge {
 		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid combination of format %d, compression %q and encryption %q", manifestFile, m.Format, m.Compression, m.Encryption)
 	}
 	return &m, nil

@@ -31,15 +31,15 @@ const (
 	// statusTimeout limits how long a member may take to respond to a Status request.
 	statusTimeout = 5 * time.Second
 	// Connections are pinged every keepAliveTime, and closed if there is no response within keepAliveTimeout.
-	aliveTime, aliveTimeout = 10 * time.Second, 10 * time.Second
+	keepAliveTime, keepAliveTimeout = 10 * time.Second, 10 * time.Second
 	// leaderWaitTimeout is how long a backup waits for the cluster to elect a leader.
-	leaderPatience = 5 * time.Second
+	leaderWaitTimeout = 5 * time.Second
 	// maxSnapshotAttempts limits the number of snapshot requests. memberRetryDelay is the delay before
 	// members that failed are tried again.
-	maxTries   = 6
-	roundPause = time.Second
+	maxSnapshotAttempts = 6
+	memberRetryDelay    = time.Second
 	// versionHeader is the gRPC header in which a MetaStore member sends its version.
-	headerVersion = "metastore-version"
+	versionHeader = "metastore-version"
 )
 
 // Members holds the endpoints and credentials for connecting to a cluster.
@@ -52,7 +52,7 @@ type Members struct {
 	NoProxy bool
 
 	// dialOptions lets tests connect to names that are not in DNS.
-	dial []grpc.DialOption
+	dialOptions []grpc.DialOption
 }
 
 func (m Members) validate() error {
@@ -71,21 +71,21 @@ func (m Members) validate() error {
 }
 
 // sourceMember is a connected member and its status.
-type source struct {
+type sourceMember struct {
 	endpoint string
 	client   *clientv3.Client
 	status   *pb.StatusResponse
 	version  string
 	// caughtUpPeer identifies the connection on which catchUp succeeded. It is empty if catchUp was skipped.
-	caughtUp string
+	caughtUpPeer string
 }
 
-func (s *source) clusterID() string { return strconv.FormatUint(s.status.Header.ClusterId, 16) }
-func (s *source) memberID() string  { return strconv.FormatUint(s.status.Header.MemberId, 16) }
+func (s *sourceMember) clusterID() string { return strconv.FormatUint(s.status.Header.ClusterId, 16) }
+func (s *sourceMember) memberID() string  { return strconv.FormatUint(s.status.Header.MemberId, 16) }
 
 // rank orders members as snapshot sources, lowest first: a follower that has a leader, then the leader, then
 // a member without a leader.
-func (s *source) rank() int {
+func (s *sourceMember) rank() int {
 	switch {
 	case s.status.Leader == 0:
 		return 2
@@ -96,19 +96,19 @@ func (s *source) rank() int {
 }
 
 // memberSelector connects to the members and selects the one to read from.
-type cluster struct {
+type memberSelector struct {
 	members Members
 	tls     *tls.Config
 	logger  *slog.Logger
 	failed  map[string]bool // endpoints that failed since the last backoff
 	// allowLeaderless is set once the only endpoint has been accepted despite having no leader.
-	leaderless bool
+	allowLeaderless bool
 	// timeout limits how long a member may take to accept a connection, and to return its status.
-	patience time.Duration
+	timeout time.Duration
 }
 
-func newCluster(m Members, logger *slog.Logger) (*cluster, error) {
-	c := &cluster{members: m, logger: logger, failed: map[string]bool{}, patience: statusTimeout}
+func newMemberSelector(m Members, logger *slog.Logger) (*memberSelector, error) {
+	c := &memberSelector{members: m, logger: logger, failed: map[string]bool{}, timeout: statusTimeout}
 	var err error
 	if c.tls, err = m.TLS.ClientConfig(); err != nil {
 		return nil, failure.Errorf(failure.InvalidArgument, "--cacert, --cert or --key: %w", err)
@@ -116,36 +116,36 @@ func newCluster(m Members, logger *slog.Logger) (*cluster, error) {
 	return c, nil
 }
 
-func (c *cluster) connect(ctx context.Context, endpoint, user string) (*clientv3.Client, error) {
-	dial := append(slices.Clone(c.members.dial), metastorepb.WithLargeResponses())
+func (c *memberSelector) connect(ctx context.Context, endpoint, user string) (*clientv3.Client, error) {
+	dial := append(slices.Clone(c.members.dialOptions), metastorepb.WithLargeResponses())
 	if c.members.NoProxy {
 		dial = append(dial, grpc.WithNoProxy())
 	}
 	return clientv3.New(clientv3.Config{
 		Endpoints: []string{endpoint}, TLS: c.tls, Username: user, Password: c.members.Password,
-		DialTimeout: c.patience, DialKeepAliveTime: aliveTime, DialKeepAliveTimeout: aliveTimeout,
+		DialTimeout: c.timeout, DialKeepAliveTime: keepAliveTime, DialKeepAliveTimeout: keepAliveTimeout,
 		Context: ctx, Logger: zap.NewNop(), MaxCallRecvMsgSize: 64 << 20,
 		DialOptions: dial,
 	})
 }
 
 // login connects to a member and authenticates as the configured user.
-func (c *cluster) login(ctx context.Context, endpoint string) (*clientv3.Client, error) {
+func (c *memberSelector) login(ctx context.Context, endpoint string) (*clientv3.Client, error) {
 	client, err := c.connect(ctx, endpoint, c.members.User)
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = c.whyNot(ctx, endpoint, err)
+		err = c.explainLoginTimeout(ctx, endpoint, err)
 	}
 	return client, err
 }
 
 // probe connects to a member and requests its status. It rejects learners and members with a CORRUPT alarm.
-func (c *cluster) ask(ctx context.Context, endpoint string) (*source, error) {
+func (c *memberSelector) probe(ctx context.Context, endpoint string) (*sourceMember, error) {
 	client, err := c.login(ctx, endpoint)
 	if err != nil {
 		return nil, err
 	}
 	var header metadata.MD
-	st, err := c.askStatus(ctx, client, grpc.Header(&header))
+	st, err := c.requestStatus(ctx, client, grpc.Header(&header))
 	if err == nil && st.IsLearner {
 		err = errors.New("the member is a learner")
 	}
@@ -155,8 +155,8 @@ func (c *cluster) ask(ctx context.Context, endpoint string) (*source, error) {
 	if err != nil {
 		return nil, errors.Join(err, client.Close())
 	}
-	s := &source{endpoint: endpoint, client: client, status: st}
-	if v := header.Get(headerVersion); len(v) > 0 {
+	s := &sourceMember{endpoint: endpoint, client: client, status: st}
+	if v := header.Get(versionHeader); len(v) > 0 {
 		s.version = v[0]
 	}
 	return s, nil
@@ -164,17 +164,17 @@ func (c *cluster) ask(ctx context.Context, endpoint string) (*source, error) {
 
 // explainLoginTimeout adds the underlying cause to an authentication timeout, which the etcd client does not
 // report. It obtains the cause by sending an unauthenticated Status request.
-func (c *cluster) whyNot(ctx context.Context, endpoint string, because error) error {
+func (c *memberSelector) explainLoginTimeout(ctx context.Context, endpoint string, timeoutErr error) error {
 	client, err := c.connect(ctx, endpoint, "")
 	if err != nil {
-		return errors.Join(because, err)
+		return errors.Join(timeoutErr, err)
 	}
-	_, err = c.askStatus(ctx, client)
-	return errors.Join(because, err, client.Close())
+	_, err = c.requestStatus(ctx, client)
+	return errors.Join(timeoutErr, err, client.Close())
 }
 
-func (c *cluster) askStatus(ctx context.Context, client *clientv3.Client, o ...grpc.CallOption) (*pb.StatusResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.patience)
+func (c *memberSelector) requestStatus(ctx context.Context, client *clientv3.Client, o ...grpc.CallOption) (*pb.StatusResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	return pb.NewMaintenanceClient(client.ActiveConnection()).Status(ctx, &pb.StatusRequest{}, o...)
 }
@@ -190,21 +190,21 @@ func isCorruptAlarm(member uint64) func(string) bool {
 // A member without a leader may lack acknowledged writes. It is accepted only if it is the only endpoint,
 // which is how users back up the last surviving member. The address of a keyspace is never accepted without a
 // leader, because it may route to a different member on each connection.
-func (c *cluster) next(ctx context.Context) (*source, error) {
+func (c *memberSelector) selectForSnapshot(ctx context.Context) (*sourceMember, error) {
 	for begin := time.Now(); ; {
-		s, err := c.nextRound(ctx)
-		if err != nil || s.status.Leader != 0 || c.leaderless {
+		s, err := c.selectWithRetry(ctx)
+		if err != nil || s.status.Leader != 0 || c.allowLeaderless {
 			return s, err
 		}
-		if time.Since(begin) >= leaderPatience {
-			keyspace, err := s.isKeyspace(ctx)
+		if time.Since(begin) >= leaderWaitTimeout {
+			keyspace, err := s.isKeyspaceEndpoint(ctx)
 			if keyspace {
 				err = failure.Errorf(failure.Unreachable, "no reachable member has a leader, so a backup of the keyspace could miss acknowledged writes")
 			}
 			if err != nil {
 				return nil, errors.Join(err, s.client.Close())
 			}
-			if c.leaderless = len(c.members.Endpoints) == 1; c.leaderless {
+			if c.allowLeaderless = len(c.members.Endpoints) == 1; c.allowLeaderless {
 				c.logger.Warn("the member has no leader; the backup may miss writes that only other members have", "endpoint", s.endpoint)
 				return s, nil
 			}
@@ -213,7 +213,7 @@ func (c *cluster) next(ctx context.Context) (*source, error) {
 			return nil, errors.Join(err, s.client.Close())
 		}
 		_ = s.client.Close() // the selection is repeated
-		if err := c.pause(ctx); err != nil {
+		if err := c.backOff(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -221,45 +221,45 @@ func (c *cluster) next(ctx context.Context) (*source, error) {
 
 // selectWithRetry selects the best member. If no other member is available, it backs off and retries the
 // members that failed earlier.
-func (c *cluster) nextRound(ctx context.Context) (*source, error) {
-	s, err := c.choose(ctx)
+func (c *memberSelector) selectWithRetry(ctx context.Context) (*sourceMember, error) {
+	s, err := c.selectBest(ctx)
 	if err == nil || len(c.failed) == 0 {
 		return s, err
 	}
-	if err := c.pause(ctx); err != nil {
+	if err := c.backOff(ctx); err != nil {
 		return nil, err
 	}
-	return c.choose(ctx)
+	return c.selectBest(ctx)
 }
 
 // backOff waits for memberRetryDelay and makes all members eligible again.
-func (c *cluster) pause(ctx context.Context) error {
+func (c *memberSelector) backOff(ctx context.Context) error {
 	clear(c.failed)
 	select {
-	case <-time.After(roundPause):
+	case <-time.After(memberRetryDelay):
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (c *cluster) choose(ctx context.Context) (*source, error) {
-	found, errs := make([]*source, len(c.members.Endpoints)), make([]error, len(c.members.Endpoints))
-	var asked sync.WaitGroup
+func (c *memberSelector) selectBest(ctx context.Context) (*sourceMember, error) {
+	candidates, errs := make([]*sourceMember, len(c.members.Endpoints)), make([]error, len(c.members.Endpoints))
+	var probes sync.WaitGroup
 	for i, e := range c.members.Endpoints {
 		if c.failed[e] {
 			continue
 		}
-		asked.Go(func() {
-			if found[i], errs[i] = c.ask(ctx, e); errs[i] != nil {
+		probes.Go(func() {
+			if candidates[i], errs[i] = c.probe(ctx, e); errs[i] != nil {
 				errs[i] = fmt.Errorf("%s: %w", e, errs[i])
 			}
 		})
 	}
-	asked.Wait()
-	var best *source
-	for _, s := range found {
-		if s != nil && (best == nil || better(s, best)) {
+	probes.Wait()
+	var best *sourceMember
+	for _, s := range candidates {
+		if s != nil && (best == nil || isBetterSource(s, best)) {
 			best, s = s, best
 		}
 		if s != nil {
@@ -267,19 +267,19 @@ func (c *cluster) choose(ctx context.Context) (*source, error) {
 		}
 	}
 	if best == nil {
-		return nil, failure.Errorf(memberReason(errs...), "no member is available: %w", orNone(errors.Join(errs...)))
+		return nil, failure.Errorf(memberFailureReason(errs...), "no member is available: %w", orAllFailed(errors.Join(errs...)))
 	}
 	return best, nil
 }
 
-func orNone(err error) error {
+func orAllFailed(err error) error {
 	if err == nil {
 		return errors.New("all endpoints have failed")
 	}
 	return err
 }
 
-func better(a, b *source) bool {
+func isBetterSource(a, b *sourceMember) bool {
 	if a.rank() != b.rank() {
 		return a.rank() < b.rank()
 	}
@@ -288,8 +288,8 @@ func better(a, b *source) bool {
 
 // memberFailureReason returns AccessDenied if any member denied access, and otherwise Unreachable, because
 // other errors may be transient.
-func memberReason(errs ...error) failure.Reason {
-	if slices.ContainsFunc(errs, refused) {
+func memberFailureReason(errs ...error) failure.Reason {
+	if slices.ContainsFunc(errs, isAccessDenied) {
 		return failure.AccessDenied
 	}
 	return failure.Unreachable
@@ -297,7 +297,7 @@ func memberReason(errs ...error) failure.Reason {
 
 // isAccessDenied reports whether a member denied access. etcd returns InvalidArgument for a wrong password or
 // a missing user.
-func refused(err error) bool {
+func isAccessDenied(err error) bool {
 	code := codes.OK
 	var known rpctypes.EtcdError
 	var other interface{ GRPCStatus() *status.Status }
@@ -311,18 +311,18 @@ func refused(err error) bool {
 }
 
 // catchUp waits until the member has applied all writes that were acknowledged before the call.
-func (s *source) catchUp(ctx context.Context) error {
+func (s *sourceMember) catchUp(ctx context.Context) error {
 	if s.status.Leader == 0 {
 		return nil // selectForSnapshot accepted a member without a leader
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	var by peer.Peer
-	_, err := clientv3.RetryKVClient(s.client).Range(ctx, &pb.RangeRequest{Key: []byte{0}, CountOnly: true}, grpc.Peer(&by)) // a linearizable read
+	var remote peer.Peer
+	_, err := clientv3.RetryKVClient(s.client).Range(ctx, &pb.RangeRequest{Key: []byte{0}, CountOnly: true}, grpc.Peer(&remote)) // a linearizable read
 	if err != nil {
 		return fmt.Errorf("the member failed to catch up with the cluster: %w", err)
 	}
-	s.caughtUp = by.String()
+	s.caughtUpPeer = remote.String()
 	return nil
 }
 
@@ -331,7 +331,7 @@ func (s *source) catchUp(ctx context.Context) error {
 //
 // An endpoint can route to several members, as a keyspace's address does. The snapshot must therefore use the
 // same connection as catchUp; after a reconnect, it could come from a member that is behind.
-func (s *source) snapshot(ctx context.Context, file string) (*incoming, error) {
+func (s *sourceMember) snapshot(ctx context.Context, file string) (*snapshotStream, error) {
 	stream, err := pb.NewMaintenanceClient(s.client.ActiveConnection()).Snapshot(ctx, &pb.SnapshotRequest{})
 	if err != nil {
 		return nil, err
@@ -346,7 +346,7 @@ func (s *source) snapshot(ctx context.Context, file string) (*incoming, error) {
 	if err != nil {
 		return nil, err
 	}
-	if by, ok := peer.FromContext(stream.Context()); s.caughtUp != "" && (!ok || by.String() != s.caughtUp) {
+	if remote, ok := peer.FromContext(stream.Context()); s.caughtUpPeer != "" && (!ok || remote.String() != s.caughtUpPeer) {
 		return nil, errors.Join(errors.New("the connection was lost before the snapshot started"), in.close())
 	}
 	return in, nil
@@ -357,23 +357,23 @@ var errCompacted = errors.New("the member compacted its history during the snaps
 
 // hashAndCount returns the member's HashKV and key count at a revision. It returns errCompacted if the
 // member's compact revision is no longer compactRev.
-func (s *source) describe(ctx context.Context, rev, compactRev int64) (hash uint32, keys int64, err error) {
+func (s *sourceMember) hashAndCount(ctx context.Context, rev, compactRev int64) (hash uint32, keys int64, err error) {
 	// clientv3's HashKV would open a new connection, possibly to a member that lacks the revision.
 	h, err := clientv3.RetryMaintenanceClient(s.client, s.client.ActiveConnection()).HashKV(ctx, &pb.HashKVRequest{Revision: rev})
 	if err == nil && max(h.CompactRevision, 0) != compactRev {
 		err = errCompacted
 	}
 	if err != nil {
-		return 0, 0, wasCompacted(err)
+		return 0, 0, normalizeCompacted(err)
 	}
 	r, err := s.client.Get(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithCountOnly(), clientv3.WithRev(rev), clientv3.WithSerializable())
 	if err != nil {
-		return 0, 0, wasCompacted(err)
+		return 0, 0, normalizeCompacted(err)
 	}
 	return h.Hash, r.Count, nil
 }
 
-func wasCompacted(err error) error {
+func normalizeCompacted(err error) error {
 	if errors.Is(rpctypes.Error(err), rpctypes.ErrCompacted) {
 		return errCompacted
 	}

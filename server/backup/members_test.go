@@ -20,7 +20,7 @@ import (
 )
 
 // laggingMember acts as a follower that serves another member's stale state and never catches up.
-type lagging struct {
+type laggingMember struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedMaintenanceServer
 	state pb.MaintenanceClient
@@ -31,15 +31,15 @@ type lagging struct {
 }
 
 // failingKeyspaces fails the request that determines whether an endpoint is a keyspace's address.
-type unsure struct {
+type failingKeyspaces struct {
 	metastorepb.UnimplementedKeyspacesServer
 }
 
-func (unsure) List(context.Context, *metastorepb.KeyspaceListRequest) (*metastorepb.KeyspaceListResponse, error) {
+func (failingKeyspaces) List(context.Context, *metastorepb.KeyspaceListRequest) (*metastorepb.KeyspaceListResponse, error) {
 	return nil, status.Error(codes.Unavailable, "try again")
 }
 
-func (l *lagging) Status(ctx context.Context, r *pb.StatusRequest) (*pb.StatusResponse, error) {
+func (l *laggingMember) Status(ctx context.Context, r *pb.StatusRequest) (*pb.StatusResponse, error) {
 	s, err := l.state.Status(ctx, r)
 	if err == nil {
 		s.Header.ClusterId, s.Leader = l.cluster, l.leader
@@ -47,7 +47,7 @@ func (l *lagging) Status(ctx context.Context, r *pb.StatusRequest) (*pb.StatusRe
 	return s, err
 }
 
-func (l *lagging) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+func (l *laggingMember) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	if r.Serializable {
 		return &pb.RangeResponse{Header: &pb.ResponseHeader{}}, nil
 	}
@@ -55,11 +55,11 @@ func (l *lagging) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRespo
 	return nil, ctx.Err()
 }
 
-func (l *lagging) HashKV(ctx context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {
+func (l *laggingMember) HashKV(ctx context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {
 	return l.state.HashKV(ctx, r)
 }
 
-func (l *lagging) Snapshot(r *pb.SnapshotRequest, to grpc.ServerStreamingServer[pb.SnapshotResponse]) error {
+func (l *laggingMember) Snapshot(r *pb.SnapshotRequest, to grpc.ServerStreamingServer[pb.SnapshotResponse]) error {
 	from, err := l.state.Snapshot(to.Context(), r)
 	for err == nil {
 		var part *pb.SnapshotResponse
@@ -73,7 +73,7 @@ func (l *lagging) Snapshot(r *pb.SnapshotRequest, to grpc.ServerStreamingServer[
 	return err
 }
 
-func (l *lagging) serve(t *testing.T) (endpoint string) {
+func (l *laggingMember) serve(t *testing.T) (endpoint string) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -91,22 +91,22 @@ func (l *lagging) serve(t *testing.T) (endpoint string) {
 }
 
 // startLaggingPair starts an up-to-date member and a lagging member with fewer keys.
-func behind(t *testing.T, leader uint64) (ahead string, current *clientv3.Client, lag *lagging) {
+func startLaggingPair(t *testing.T, leader uint64) (ahead string, current *clientv3.Client, lag *laggingMember) {
 	t.Helper()
-	ahead, current = serve(t, 30)
-	_, old := serve(t, 1)
+	ahead, current = startMember(t, 30)
+	_, old := startMember(t, 1)
 	st, err := current.Status(t.Context(), ahead)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return ahead, current, &lagging{state: pb.NewMaintenanceClient(old.ActiveConnection()), cluster: st.Header.ClusterId, leader: leader}
+	return ahead, current, &laggingMember{state: pb.NewMaintenanceClient(old.ActiveConnection()), cluster: st.Header.ClusterId, leader: leader}
 }
 
 // A backup contains all writes acknowledged before it started. It is therefore not taken from a lagging
 // follower, although followers are preferred.
 func TestBackupHasWhatWasAcknowledged(t *testing.T) {
 	t.Parallel()
-	ahead, current, lag := behind(t, 7)
+	ahead, current, lag := startLaggingPair(t, 7)
 	now, err := current.Get(t.Context(), "k0")
 	if err != nil {
 		t.Fatal(err)
@@ -121,23 +121,23 @@ func TestBackupHasWhatWasAcknowledged(t *testing.T) {
 // connection may reach a lagging member, whose snapshot must be rejected.
 func TestSnapshotIsFromTheMemberThatCaughtUp(t *testing.T) {
 	t.Parallel()
-	ahead, _, lag := behind(t, 7)
+	ahead, _, lag := startLaggingPair(t, 7)
 	behindIt := lag.serve(t)
 	var first net.Conn
 	again := make(chan struct{})
 	dialsAgain := sync.OnceFunc(func() { close(again) })
-	c, err := newCluster(Members{dial: []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, _ string) (conn net.Conn, err error) {
+	c, err := newMemberSelector(Members{dialOptions: []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, _ string) (conn net.Conn, err error) {
 		if first != nil {
 			dialsAgain()
 			return (&net.Dialer{}).DialContext(ctx, "tcp", strings.TrimPrefix(behindIt, "http://"))
 		}
 		first, err = (&net.Dialer{}).DialContext(ctx, "tcp", strings.TrimPrefix(ahead, "http://"))
 		return first, err
-	})}}, quiet)
+	})}}, discardLogger)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := c.ask(t.Context(), "http://stores.test:2379")
+	s, err := c.probe(t.Context(), "http://stores.test:2379")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -155,7 +155,7 @@ func TestSnapshotIsFromTheMemberThatCaughtUp(t *testing.T) {
 // A member without a leader is backed up only if it is the only endpoint.
 func TestBackupWithoutLeader(t *testing.T) {
 	t.Parallel()
-	_, _, lag := behind(t, 0)
+	_, _, lag := startLaggingPair(t, 0)
 	o := takeOptions(t, lag.serve(t), "b", t.TempDir())
 	o.Members.Endpoints = append(o.Members.Endpoints, lag.serve(t))
 	_, err := Take(t.Context(), o)
@@ -163,7 +163,7 @@ func TestBackupWithoutLeader(t *testing.T) {
 	if m := take(t, lag.serve(t), "b", t.TempDir(), nil); m.Revision != 2 {
 		t.Errorf("the only member has revision 2, its backup has %d", m.Revision)
 	}
-	lag.keyspaces = unsure{}
+	lag.keyspaces = failingKeyspaces{}
 	_, err = Take(t.Context(), takeOptions(t, lag.serve(t), "b", t.TempDir()))
 	wantReason(t, "a member without a leader that may be one of a keyspace's address", err, failure.Unreachable)
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // mountSmallFS mounts a small file system.
-func small(t *testing.T, sizeKB string) string {
+func mountSmallFS(t *testing.T, sizeKB string) string {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("only root can mount a small file system")
@@ -32,13 +32,13 @@ func small(t *testing.T, sizeKB string) string {
 // A full destination is reported, and no files of the backup remain there.
 func TestFullDestination(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 200)
-	dest := small(t, "24")
+	endpoint, _ := startMember(t, 200)
+	dest := mountSmallFS(t, "24")
 	o := takeOptions(t, endpoint, "ns/b", dest)
 	o.Codec.Compression = CompressionNone
 	_, err := Take(t.Context(), o)
 	wantReason(t, "a full destination", err, failure.DestinationFull)
-	if left := names(t, dest); len(left) > 0 {
+	if left := listDir(t, dest); len(left) > 0 {
 		t.Errorf("the full destination keeps %v", left)
 	}
 }
@@ -46,8 +46,8 @@ func TestFullDestination(t *testing.T) {
 // A read-only destination is reported before a snapshot is taken.
 func TestReadOnlyDestination(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 3)
-	dest := small(t, "4096")
+	endpoint, _ := startMember(t, 3)
+	dest := mountSmallFS(t, "4096")
 	take(t, endpoint, "b", dest, nil)
 	if err := unix.Mount("", dest, "", unix.MS_REMOUNT|unix.MS_RDONLY, ""); err != nil {
 		t.Fatal(err)
@@ -64,22 +64,22 @@ func TestReadOnlyDestination(t *testing.T) {
 // A full scratch directory or data volume is reported with the reason NoSpace.
 func TestNoSpace(t *testing.T) {
 	t.Parallel()
-	endpoint, client := serve(t, 200)
+	endpoint, client := startMember(t, 200)
 	o := takeOptions(t, endpoint, "b", t.TempDir())
-	o.Scratch = small(t, "24")
-	o.Members.Endpoints = []string{(&relay{to: client, silent: true}).serve(t)} // only a snapshot without metadata is spooled
+	o.Scratch = mountSmallFS(t, "24")
+	o.Members.Endpoints = []string{(&relay{to: client, omitHeader: true}).serve(t)} // only a snapshot without metadata is spooled
 	_, err := Take(t.Context(), o)
 	wantReason(t, "a full scratch folder", err, failure.NoSpace)
 	o.Members.Endpoints = []string{endpoint}
 	if _, err := Take(t.Context(), o); err != nil {
 		t.Fatal(err)
 	}
-	volume := small(t, "512")
+	volume := mountSmallFS(t, "512")
 	_, err = Restore(t.Context(), restoreOptions("b", o.To.URL, filepath.Join(volume, "data")))
 	wantReason(t, "a full volume", err, failure.NoSpace)
-	if left := names(t, volume); len(left) > 0 {
+	if left := listDir(t, volume); len(left) > 0 {
 		t.Errorf("the full volume keeps %v", left)
 	}
-	_, err = Verify(t.Context(), VerifyOptions{Name: "b", From: o.To, RestoreTest: true, Scratch: volume, Logger: quiet})
+	_, err = Verify(t.Context(), VerifyOptions{Name: "b", From: o.To, RestoreTest: true, Scratch: volume, Logger: discardLogger})
 	wantReason(t, "a restore test in it", err, failure.NoSpace)
 }

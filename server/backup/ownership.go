@@ -33,7 +33,7 @@ import (
 type ownership struct {
 	// hasProof reports that the directory contains a manifest or a marker. Otherwise MetaStore owns none of
 	// its files.
-	marked bool
+	hasProof bool
 	// reserved holds the names without an attempt ID that the manifest or a marker lists.
 	reserved []string
 	// proven holds the complete objects without an attempt ID that MetaStore is known to have written; see
@@ -47,7 +47,7 @@ const receiptPrefix = "checksum-"
 var (
 	receiptPattern = regexp.MustCompile(`^` + receiptPrefix + `[0-9a-f]{64}$`)
 	markerPattern  = regexp.MustCompile(`^(?:[0-9a-f]{1,16}|deleted) [A-Z2-7]{26}$`)
-	claimPattern   = regexp.MustCompile(`^` + claimPrefix + `[0-9a-f]{1,16}$`)
+	lockPattern    = regexp.MustCompile(`^` + lockPrefix + `[0-9a-f]{1,16}$`)
 	// objectPattern matches the files of an attempt, other than its name lock and the manifest.
 	objectPattern = regexp.MustCompile(`^(?:snapshot\.db|keyspaces\.tar|completing)(?:-([A-Z2-7]{26}))?(?:\.zst)?(?:\.age)?$`)
 	// partPattern matches the suffix of a destination's temporary files, but not the shorter suffixes that
@@ -59,25 +59,25 @@ var (
 // consists of the first line only.
 var legacyReserved = []string{
 	snapshotFile, snapshotFile + ".zst", snapshotFile + ".age", snapshotFile + ".zst.age",
-	keyspacesFile, keyspacesFile + ".zst", keyspacesFile + ".age", keyspacesFile + ".zst.age", lastStepFile,
+	keyspacesFile, keyspacesFile + ".zst", keyspacesFile + ".age", keyspacesFile + ".zst.age", commitMarkerFile,
 }
 
 // readOwnership reads the markers among a backup's files. It also returns the names of the name locks.
-func readOwnership(ctx context.Context, s destination.Store, name string, files []string) (own ownership, claims []string, err error) {
+func readOwnership(ctx context.Context, s destination.Store, name string, files []string) (own ownership, locks []string, err error) {
 	for _, file := range files {
-		isClaim := claimPattern.MatchString(file)
-		if !isClaim && (!strings.HasPrefix(file, lastStepFile) || !objectPattern.MatchString(file)) {
+		isLock := lockPattern.MatchString(file)
+		if !isLock && (!strings.HasPrefix(file, commitMarkerFile) || !objectPattern.MatchString(file)) {
 			continue
 		}
 		content, err := readMarker(ctx, s, path.Join(name, file))
 		if err != nil {
 			return ownership{}, nil, err
 		}
-		if own.addMarker(content) && isClaim {
-			claims = append(claims, file)
+		if own.addMarker(content) && isLock {
+			locks = append(locks, file)
 		}
 	}
-	return own, claims, nil
+	return own, locks, nil
 }
 
 // readMarker returns the content of a marker, or "" if the marker does not exist.
@@ -112,7 +112,7 @@ func (o *ownership) addMarker(content string) bool {
 
 // reserve sets hasProof and adds the base names of the given paths to the reserved names.
 func (o *ownership) reserve(names ...string) {
-	o.marked = true
+	o.hasProof = true
 	for _, name := range names {
 		if file := path.Base(name); !slices.Contains(o.reserved, file) {
 			o.reserved = append(o.reserved, file)
@@ -133,9 +133,9 @@ func (o *ownership) prove(ctx context.Context, s destination.Store, name string,
 		if err != nil {
 			return err
 		}
-		ours := slices.Contains(o.reserved, sized(file, size))
+		ours := slices.Contains(o.reserved, sizeEntry(file, size))
 		if !ours && slices.ContainsFunc(files, receiptPattern.MatchString) {
-			content := newDigest(destination.NewSourceReader(ctx, r))
+			content := newDigestReader(destination.NewSourceReader(ctx, r))
 			_, err = io.Copy(io.Discard, content)
 			ours = slices.Contains(files, receiptPrefix+content.hex())
 		}
@@ -149,7 +149,7 @@ func (o *ownership) prove(ctx context.Context, s destination.Store, name string,
 	return nil
 }
 
-func sized(name string, sizeBytes int64) string { return fmt.Sprintf("%s=%d", name, sizeBytes) }
+func sizeEntry(name string, sizeBytes int64) string { return fmt.Sprintf("%s=%d", name, sizeBytes) }
 
 // marker returns the content of a new marker that carries over the reserved names.
 func (o *ownership) marker(owner, id string) string {
@@ -161,10 +161,10 @@ func (o *ownership) marker(owner, id string) string {
 func (o *ownership) attemptOf(file string) (attempt string, ok bool) {
 	complete := partPattern.ReplaceAllString(file, "")
 	m := objectPattern.FindStringSubmatch(complete)
-	if m == nil || !o.marked {
-		return "", o.marked && receiptPattern.MatchString(complete)
+	if m == nil || !o.hasProof {
+		return "", o.hasProof && receiptPattern.MatchString(complete)
 	}
-	if complete != file || file == lastStepFile {
+	if complete != file || file == commitMarkerFile {
 		return m[1], m[1] != "" || slices.Contains(o.reserved, complete)
 	}
 	return m[1], m[1] != "" || slices.Contains(o.proven, file)
@@ -173,8 +173,8 @@ func (o *ownership) attemptOf(file string) (attempt string, ok bool) {
 // owns reports whether MetaStore provably wrote a file. It returns false for a complete name lock or
 // manifest, which the caller deletes last.
 func (o *ownership) owns(file string) bool {
-	if complete := partPattern.ReplaceAllString(file, ""); complete != file && (complete == manifestFile || claimPattern.MatchString(complete)) {
-		return o.marked
+	if complete := partPattern.ReplaceAllString(file, ""); complete != file && (complete == manifestFile || lockPattern.MatchString(complete)) {
+		return o.hasProof
 	}
 	_, ok := o.attemptOf(file)
 	return ok

@@ -19,18 +19,18 @@ var userFiles = []string{
 
 func wantFiles(t *testing.T, after, dir string, want ...string) {
 	t.Helper()
-	if got := names(t, dir); !slices.Equal(got, want) {
+	if got := listDir(t, dir); !slices.Equal(got, want) {
 		t.Errorf("after %s, the directory holds %v, want %v", after, got, want)
 	}
 }
 
 func TestTakeAndDeleteKeepUserFiles(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
+	endpoint, _ := startMember(t, 5)
 	for _, compression := range []string{CompressionNone, CompressionZstd} {
 		dest := t.TempDir()
 		from, dir := destination.Location{URL: dest}, filepath.Join(dest, "b")
-		intact := plant(t, dir, userFiles...)
+		intact := createUserFiles(t, dir, userFiles...)
 		withCodec := func(o *TakeOptions) { o.Codec.Compression = compression }
 		deleted := func(what string, err error) {
 			t.Helper()
@@ -46,21 +46,21 @@ func TestTakeAndDeleteKeepUserFiles(t *testing.T) {
 
 		o := takeOptions(t, endpoint, "b", dest)
 		withCodec(&o)
-		failed, err := newTaker(o)
+		failed, err := newBackupWriter(o)
 		if err != nil {
 			t.Fatal(err)
 		}
-		failed.to = refusing{failed.to, manifestFile}
+		failed.dest = rejectingStore{failed.dest, manifestFile}
 		_, err = failed.run(t.Context())
 		wantReason(t, "a failed backup", err, failure.AccessDenied)
 		intact("a failed backup")
-		id := kill(t, endpoint, dest, manifestFile).m.ClusterID
+		id := takeAndKill(t, endpoint, dest, manifestFile).manifest.ClusterID
 		deleted("delete --incomplete", DeleteIncomplete(t.Context(), "b", from, id))
 
 		for _, clusterID := range []string{"", id} {
-			kill(t, endpoint, dest, lastStepFile)
+			takeAndKill(t, endpoint, dest, commitMarkerFile)
 			take(t, endpoint, "b", dest, withCodec)
-			verifies(t, "beside the user's files", dest)
+			wantVerified(t, "beside the user's files", dest)
 			deleted("delete", Delete(t.Context(), "b", from, clusterID))
 		}
 	}
@@ -69,13 +69,13 @@ func TestTakeAndDeleteKeepUserFiles(t *testing.T) {
 // A name lock or manifest does not cover files that a user adds later.
 func TestUserFilesAddedLater(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
+	endpoint, _ := startMember(t, 5)
 	dest := t.TempDir()
 	dir := filepath.Join(dest, "b")
-	kill(t, endpoint, dest, lastStepFile)
-	plant(t, dir, "snapshot.db")
+	takeAndKill(t, endpoint, dest, commitMarkerFile)
+	createUserFiles(t, dir, "snapshot.db")
 	take(t, endpoint, "b", dest, nil)
-	plant(t, dir, "snapshot.db.zst", "taking-2025")
+	createUserFiles(t, dir, "snapshot.db.zst", "taking-2025")
 	if err := Delete(t.Context(), "b", destination.Location{URL: dest}, ""); err != nil {
 		t.Error(err)
 	}
@@ -86,13 +86,13 @@ func TestUserFilesAddedLater(t *testing.T) {
 // name.
 func TestUserFileWithReservedName(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
-	for _, at := range []string{snapshotFile, lastStepFile, manifestFile} {
+	endpoint, _ := startMember(t, 5)
+	for _, at := range []string{snapshotFile, commitMarkerFile, manifestFile} {
 		for _, retry := range []bool{false, true} {
 			dest := t.TempDir()
 			dir := filepath.Join(dest, "b")
-			kill(t, endpoint, dest, at)
-			intact := plant(t, dir, "snapshot.db.zst")
+			takeAndKill(t, endpoint, dest, at)
+			intact := createUserFiles(t, dir, "snapshot.db.zst")
 			if retry {
 				take(t, endpoint, "b", dest, nil)
 			}
@@ -107,9 +107,9 @@ func TestUserFileWithReservedName(t *testing.T) {
 
 func TestUserManifestIsKept(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
+	endpoint, _ := startMember(t, 5)
 	dest := t.TempDir()
-	from, intact := destination.Location{URL: dest}, plant(t, dest, "b/manifest.json", "b/snapshot.db")
+	from, intact := destination.Location{URL: dest}, createUserFiles(t, dest, "b/manifest.json", "b/snapshot.db")
 	_, err := Take(t.Context(), takeOptions(t, endpoint, "b", dest))
 	wantReason(t, "take", err, failure.AlreadyExists)
 	wantReason(t, "delete", Delete(t.Context(), "b", from, ""), failure.Corrupt)
@@ -122,17 +122,17 @@ func TestUserManifestIsKept(t *testing.T) {
 // attempt ID.
 func TestLeftoversOfEarlierVersion(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
+	endpoint, _ := startMember(t, 5)
 	id := take(t, endpoint, "b", t.TempDir(), nil).ClusterID
 	const attempt = "KB4JBTA5TBGMY4KI65B7SRZOVB"
 	for _, retry := range []bool{false, true} {
 		dest := t.TempDir()
 		dir := filepath.Join(dest, "b")
-		plant(t, dir, "snapshot.db", "snapshot.db.gz", "snapshot.db.zst", "snapshot.db.part-3735928559", "keyspaces.tar-"+attempt+".zst.part-3735928559")
-		write(t, filepath.Join(dir, claimPrefix+id), []byte(id+" "+attempt))
+		createUserFiles(t, dir, "snapshot.db", "snapshot.db.gz", "snapshot.db.zst", "snapshot.db.part-3735928559", "keyspaces.tar-"+attempt+".zst.part-3735928559")
+		write(t, filepath.Join(dir, lockPrefix+id), []byte(id+" "+attempt))
 		if retry {
 			m := take(t, endpoint, "b", dest, nil)
-			wantFiles(t, "take", dir, manifestFile, "snapshot.db", filepath.Base(m.snapshot().name), "snapshot.db.gz", "snapshot.db.zst")
+			wantFiles(t, "take", dir, manifestFile, "snapshot.db", filepath.Base(m.snapshotObject().name), "snapshot.db.gz", "snapshot.db.zst")
 		}
 		if err := Delete(t.Context(), "b", destination.Location{URL: dest}, id); err != nil {
 			t.Error(err)
@@ -145,7 +145,7 @@ func TestLeftoversOfEarlierVersion(t *testing.T) {
 // to write a name lock, and in a backup that did not delete the files of an earlier attempt.
 func TestProofIsDeletedLast(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
+	endpoint, _ := startMember(t, 5)
 	dest := t.TempDir()
 	s := openDir(t, dest)
 	wantDeletable := func(what string) {
@@ -154,21 +154,21 @@ func TestProofIsDeletedLast(t *testing.T) {
 			t.Error(err)
 		}
 		if _, err := os.Stat(filepath.Join(dest, "b")); !errors.Is(err, os.ErrNotExist) {
-			t.Fatalf("%s: %v is left", what, names(t, filepath.Join(dest, "b")))
+			t.Fatalf("%s: %v is left", what, listDir(t, filepath.Join(dest, "b")))
 		}
 	}
-	for _, from := range []destination.Store{s, refusing{s, claimPrefix}} {
+	for _, from := range []destination.Store{s, rejectingStore{s, lockPrefix}} {
 		take(t, endpoint, "b", dest, nil)
-		wantReason(t, "interrupted", remove(t.Context(), &failing{from, 1}, "b", ""), failure.Unreachable)
+		wantReason(t, "interrupted", deleteBackup(t.Context(), &failingDeleteStore{from, 1}, "b", ""), failure.Unreachable)
 		wantDeletable("an interrupted deletion")
 	}
-	kill(t, endpoint, dest, lastStepFile)
-	next, err := newTaker(takeOptions(t, endpoint, "b", dest))
+	takeAndKill(t, endpoint, dest, commitMarkerFile)
+	next, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 	if err != nil {
 		t.Fatal(err)
 	}
-	unreliable := &failing{s, 0}
-	next.to = meanwhile{Store: unreliable, before: func(name string) {
+	unreliable := &failingDeleteStore{s, 0}
+	next.dest = hookStore{Store: unreliable, before: func(name string) {
 		if filepath.Base(name) == manifestFile {
 			unreliable.drops = 10
 		}

@@ -13,11 +13,11 @@ import (
 )
 
 // A backup with an unusable manifest or the wrong key is rejected, with a specific reason for each case.
-func TestRefusals(t *testing.T) {
+func TestRestoreRejectsUnusableBackups(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 3)
-	recipients, identity := newKey(t)
-	_, otherKey := newKey(t)
+	endpoint, _ := startMember(t, 3)
+	recipients, identity := newAgeKey(t)
+	_, otherKey := newAgeKey(t)
 	dest := t.TempDir()
 	m := take(t, endpoint, "plain", dest, nil)
 	take(t, endpoint, "secret", dest, func(o *TakeOptions) { o.Codec.RecipientsFile = recipients })
@@ -50,7 +50,7 @@ func TestRefusals(t *testing.T) {
 		o.ClusterID, o.Codec.IdentityFile = c.cluster, c.key
 		_, err := Restore(t.Context(), o)
 		wantReason(t, "restore "+c.name, err, c.reason)
-		if left := names(t, filepath.Dir(dir)); len(left) > 0 {
+		if left := listDir(t, filepath.Dir(dir)); len(left) > 0 {
 			t.Errorf("the restore of %s leaves %v", c.name, left)
 		}
 	}
@@ -65,13 +65,13 @@ func TestRefusals(t *testing.T) {
 	if err := Delete(t.Context(), "secret", destination.Location{URL: dest}, ""); err != nil {
 		t.Errorf("delete again: %v", err)
 	}
-	if left := names(t, dest); !slices.Equal(left, []string{"newer", "plain"}) {
+	if left := listDir(t, dest); !slices.Equal(left, []string{"newer", "plain"}) {
 		t.Errorf("the destination holds %v", left)
 	}
 }
 
 // Take rejects invalid arguments before it contacts any member.
-func TestTakeRefusals(t *testing.T) {
+func TestTakeRejectsInvalidArguments(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "file")
 	write(t, file, []byte("x"))
@@ -112,7 +112,7 @@ func TestTakeRefusals(t *testing.T) {
 // A canceled backup leaves no files.
 func TestCancelledLeavesNothing(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 3)
+	endpoint, _ := startMember(t, 3)
 	dest := t.TempDir()
 	o := takeOptions(t, endpoint, "b", dest)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -120,7 +120,7 @@ func TestCancelledLeavesNothing(t *testing.T) {
 	if _, err := Take(ctx, o); err == nil {
 		t.Fatal("a cancelled backup succeeds")
 	}
-	if left := append(names(t, dest), names(t, o.Scratch)...); len(left) > 0 {
+	if left := append(listDir(t, dest), listDir(t, o.Scratch)...); len(left) > 0 {
 		t.Errorf("a cancelled backup leaves %v", left)
 	}
 }

@@ -16,28 +16,28 @@ const compareTimeout = 15 * time.Second
 
 // handleRepeat returns the result of the completed restore with the same ID. It fails if that restore had
 // different arguments or a different source. The source does not have to be readable any more.
-func (r *restorer) repeat(ctx context.Context, first *seal) (*Restored, error) {
-	if all := first.differences(r.o, r.request); len(all) > 0 {
+func (r *restorer) handleRepeat(ctx context.Context, first *restoreRecord) (*Result, error) {
+	if all := first.differences(r.opts, r.args); len(all) > 0 {
 		return nil, failure.Errorf(failure.AlreadyExists, "--once=%s has already restored %s with different arguments: %s; repeat "+
 			"the original arguments, undo that restore, or use a different --once ID",
-			r.o.Once, r.swap.dir, strings.Join(all, ", "))
+			r.opts.Once, r.swap.dir, strings.Join(all, ", "))
 	}
 	switch replaced, err := r.sourceReplaced(ctx, first); {
 	case err != nil:
-		r.o.Logger.Warn("cannot check whether the source has changed since the restore", "error", err)
+		r.opts.Logger.Warn("cannot check whether the source has changed since the restore", "error", err)
 	case replaced:
 		return nil, failure.Errorf(failure.AlreadyExists, "--once=%s has already restored %s to revision %d, and %q in %s has been "+
 			"replaced since; undo that restore, or use a different --once ID",
-			r.o.Once, r.swap.dir, first.Restored.Revision, r.o.Name, r.from)
+			r.opts.Once, r.swap.dir, first.Result.Revision, r.opts.Name, r.from)
 	}
-	r.o.Logger.Info("nothing to do: this restore has already completed", "once", r.o.Once, "data-dir", r.swap.dir, "source", r.o.Name, "revision", first.Restored.Revision)
-	return &first.Restored, r.swap.removeWork()
+	r.opts.Logger.Info("nothing to do: this restore has already completed", "once", r.opts.Once, "data-dir", r.swap.dir, "source", r.opts.Name, "revision", first.Result.Revision)
+	return &first.Result, r.swap.removeWorkDir()
 }
 
 // sourceReplaced reports whether the backup or raw snapshot file differs from the one that was restored.
 // Change archives are not compared, because they keep growing.
-func (r *restorer) sourceReplaced(ctx context.Context, first *seal) (bool, error) {
-	if r.o.Until.IsSet() || first.Restored.Manifest == nil && first.Fingerprint == "" {
+func (r *restorer) sourceReplaced(ctx context.Context, first *restoreRecord) (bool, error) {
+	if r.opts.Until.IsSet() || first.Result.Manifest == nil && first.Fingerprint == "" {
 		return false, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
@@ -45,21 +45,21 @@ func (r *restorer) sourceReplaced(ctx context.Context, first *seal) (bool, error
 	if err := r.from.Check(ctx, false); err != nil {
 		return false, err
 	}
-	if restored := first.Restored.Manifest; restored != nil {
-		m, err := find(ctx, r.from, r.o.Name, r.o.ClusterID)
+	if restored := first.Result.Manifest; restored != nil {
+		m, err := findManifest(ctx, r.from, r.opts.Name, r.opts.ClusterID)
 		return err == nil && m.Sum != restored.Sum, err
 	}
-	source, size, err := r.from.Open(ctx, r.o.Name)
+	source, size, err := r.from.Open(ctx, r.opts.Name)
 	if err != nil {
 		return false, err
 	}
 	defer func() { _ = source.Close() }() // read-only
-	return fingerprintOf(source, size) != first.Fingerprint, nil
+	return snapshotFingerprint(source, size) != first.Fingerprint, nil
 }
 
 // snapshotFingerprint identifies a snapshot file by its size and, if source supports random access, its last
 // bytes. Both plain and compressed snapshots end with a checksum.
-func fingerprintOf(source io.Reader, size int64) string {
+func snapshotFingerprint(source io.Reader, size int64) string {
 	tail, n := make([]byte, sha256.Size), 0
 	if at, ok := source.(io.ReaderAt); ok {
 		n, _ = at.ReadAt(tail, max(size-sha256.Size, 0)) // the restore itself reports an unreadable file

@@ -10,14 +10,14 @@ import (
 
 func TestOnceWithReplacedSource(t *testing.T) {
 	t.Parallel()
-	endpoint, client := serve(t, 5)
+	endpoint, client := startMember(t, 5)
 	for _, bare := range []bool{false, true} {
 		dest := t.TempDir()
 		uncompressed := func(o *TakeOptions) { o.Codec.Compression = CompressionNone }
 		m := take(t, endpoint, "b", dest, uncompressed)
-		k := newKept(t, dest, true)
+		k := newSwapFixture(t, dest, true)
 		if bare {
-			k.options.Name, k.options.EtcdSnapshot = m.snapshot().name, true
+			k.options.Name, k.options.EtcdSnapshot = m.snapshotObject().name, true
 		}
 		k.mustRestore()
 		k.mustRestore()

@@ -49,20 +49,20 @@ type RestoreOptions struct {
 }
 
 // Result is the outcome of a restore, a load, or the verification of a change archive.
-type Restored struct {
+type Result struct {
 	// Manifest is nil for a raw snapshot file.
 	Manifest *Manifest `json:"manifest,omitempty"`
 	// Revision is the current revision after the restore.
 	Revision int64 `json:"revision"`
 	// Point is the recovery point if the source is a change archive, and nil for a backup.
-	Until *pitr.Point `json:"until,omitempty"`
+	Point *pitr.Point `json:"until,omitempty"`
 	// Windows lists the recovery windows. It is set only when a whole change archive was verified.
-	Spans []pitr.Window `json:"-"`
+	Windows []pitr.Window `json:"-"`
 }
 
 // Restore creates a member's data directory from a backup, a snapshot file or a change archive. It builds the
 // new directory next to the old one, which is not modified until the new one is complete.
-func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
+func Restore(ctx context.Context, o RestoreOptions) (*Result, error) {
 	r, err := newRestorer(o)
 	if err != nil {
 		return nil, err
@@ -72,45 +72,45 @@ func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 
 // restorer holds the state of one call of Restore.
 type restorer struct {
-	o       RestoreOptions
-	from    destination.Store
-	swap    *swap
-	request request
+	opts RestoreOptions
+	from destination.Store
+	swap *dirSwap
+	args restoreArgs
 	// fingerprint identifies a raw snapshot file. It is set when the file is opened.
 	fingerprint string
 	// keyspaces lists the non-default keyspaces, whose snapshots are in the work directory.
-	keyspaces []keyspace
+	keyspaces []keyspaceEntry
 }
 
 func newRestorer(o RestoreOptions) (*restorer, error) {
-	if err := errors.Join(checkClusterID(o.ClusterID), checkSourceName(o.Name), checkUntil(o.Until, o.EtcdSnapshot), checkKeyspaceOf(o.Until, o.Keyspace)); err != nil {
+	if err := errors.Join(checkClusterID(o.ClusterID), checkSourceName(o.Name), checkTarget(o.Until, o.EtcdSnapshot), checkTargetKeyspace(o.Until, o.Keyspace)); err != nil {
 		return nil, err
 	}
 	if o.EtcdSnapshot && o.ClusterID != "" {
 		return nil, failure.Errorf(failure.InvalidArgument, "--cluster-id cannot be used with --etcd-snapshot: a snapshot file contains no cluster ID")
 	}
-	r := &restorer{o: o}
+	r := &restorer{opts: o}
 	var err error
 	if r.from, err = o.From.Open(); err != nil {
 		return nil, err
 	}
-	if r.swap, err = newSwap(disk.OS(), o.Member.DataDir, o.Once); err != nil {
+	if r.swap, err = newDirSwap(disk.OS(), o.Member.DataDir, o.Once); err != nil {
 		return nil, err
 	}
-	r.request, r.o.Member.DataDir = newRequest(o, r.from), r.swap.fresh
-	if err := r.o.Member.Validate(); err != nil {
+	r.args, r.opts.Member.DataDir = newRestoreArgs(o, r.from), r.swap.newDir
+	if err := r.opts.Member.Validate(); err != nil {
 		return nil, failure.WithReason(failure.InvalidArgument, err)
 	}
 	return r, nil
 }
 
-func (r *restorer) restore(ctx context.Context) (*Restored, error) {
-	found, err := r.swap.done()
+func (r *restorer) restore(ctx context.Context) (*Result, error) {
+	record, err := r.swap.completedRestore()
 	if err != nil {
 		return nil, err
 	}
-	if found != nil {
-		return r.repeat(ctx, found)
+	if record != nil {
+		return r.handleRepeat(ctx, record)
 	}
 	if err := r.from.Check(ctx, false); err != nil {
 		return nil, err
@@ -120,28 +120,28 @@ func (r *restorer) restore(ctx context.Context) (*Restored, error) {
 		return nil, err
 	}
 	done, err := r.buildAndReplace(ctx)
-	if err := errors.Join(err, lock.Close(), r.swap.removeWork()); err != nil {
+	if err := errors.Join(err, lock.Close(), r.swap.removeWorkDir()); err != nil {
 		return nil, err
 	}
 	return done, nil
 }
 
-func (r *restorer) buildAndReplace(ctx context.Context) (*Restored, error) {
-	source, _ := r.from.LocalPath(r.o.Name)
+func (r *restorer) buildAndReplace(ctx context.Context) (*Result, error) {
+	source, _ := r.from.LocalPath(r.opts.Name)
 	if err := r.swap.checkReplaceable(source); err != nil {
 		return nil, err
 	}
-	file, done, check, err := r.snapshot(ctx)
+	file, done, check, err := r.prepareSnapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if err := r.buildFrom(ctx, file, check, done); err != nil {
-		return nil, nameSource(err, file, r.from, r.o.Name)
+		return nil, replaceTempPath(err, file, r.from, r.opts.Name)
 	}
 	return done, r.swap.replace()
 }
 
-func (r *restorer) buildFrom(ctx context.Context, file string, check etcdsnap.HashCheck, done *Restored) error {
+func (r *restorer) buildFrom(ctx context.Context, file string, check etcdsnap.HashCheck, done *Result) error {
 	f, err := etcdsnap.Open(file, check)
 	if err != nil {
 		return failure.SnapshotFile(err)
@@ -154,17 +154,17 @@ func (r *restorer) buildFrom(ctx context.Context, file string, check etcdsnap.Ha
 	if err := errors.Join(err, f.Close()); err != nil {
 		return failure.SnapshotFile(err)
 	}
-	done.Revision = max(c.Revision, 1) + int64(r.o.BumpRevision)
-	err = storage.Restore(ctx, r.o.Member, storage.RestoreOptions{
-		File: file, Check: etcdsnap.HashVerified, BumpRevision: r.o.BumpRevision, Keyspaces: restored(r.keyspaces), MaxLevel: r.o.MaxLevel,
+	done.Revision = max(c.Revision, 1) + int64(r.opts.BumpRevision)
+	err = storage.Restore(ctx, r.opts.Member, storage.RestoreOptions{
+		File: file, Check: etcdsnap.HashVerified, BumpRevision: r.opts.BumpRevision, Keyspaces: toRestoredKeyspaces(r.keyspaces), MaxLevel: r.opts.MaxLevel,
 	})
 	if err != nil {
-		return r.failure(err)
+		return r.wrapError(err)
 	}
-	return r.swap.seal(seal{Restored: *done, Request: r.request, Fingerprint: r.fingerprint, Counters: &counters})
+	return r.swap.writeRecord(restoreRecord{Result: *done, Args: r.args, Fingerprint: r.fingerprint, Counters: &counters})
 }
 
-func (r *restorer) failure(err error) error {
+func (r *restorer) wrapError(err error) error {
 	var coded *exit.Error
 	switch {
 	case disk.IsFull(err):
@@ -179,65 +179,65 @@ func (r *restorer) failure(err error) error {
 
 // prepareSnapshot verifies the whole backup against its manifest and returns the local path of the default
 // keyspace's snapshot.
-func (r *restorer) snapshot(ctx context.Context) (string, *Restored, etcdsnap.HashCheck, error) {
-	if r.o.EtcdSnapshot {
-		file, err := r.bareFile(ctx)
+func (r *restorer) prepareSnapshot(ctx context.Context) (string, *Result, etcdsnap.HashCheck, error) {
+	if r.opts.EtcdSnapshot {
+		file, err := r.fetchRawSnapshot(ctx)
 		if err == nil {
-			file, err = decompress(ctx, file, func() (string, error) { return r.swap.work, nil })
+			file, err = decompress(ctx, file, func() (string, error) { return r.swap.workDir, nil })
 		}
-		return file, &Restored{}, etcdsnap.HashIfPresent, err
+		return file, &Result{}, etcdsnap.HashIfPresent, err
 	}
-	keys, err := r.o.Codec.identities()
+	keys, err := r.opts.Codec.identities()
 	if err != nil {
 		return "", nil, 0, err
 	}
-	if r.o.Until.IsSet() {
-		var done *Restored
-		done, r.keyspaces, err = unpackPoint(ctx, pitr.Archive{Store: r.from, Name: r.o.Name, Identities: keys}, pitr.NewQuery(r.o.Until, r.o.Keyspace, false), r.o.ClusterID, r.swap.spool, r.swap.keyspaces, r.o.Logger)
-		return r.swap.spool, done, etcdsnap.HashVerified, err
+	if r.opts.Until.IsSet() {
+		var done *Result
+		done, r.keyspaces, err = extractPoint(ctx, pitr.Archive{Store: r.from, Name: r.opts.Name, Identities: keys}, pitr.NewQuery(r.opts.Until, r.opts.Keyspace, false), r.opts.ClusterID, r.swap.snapshotPath, r.swap.keyspacesDir, r.opts.Logger)
+		return r.swap.snapshotPath, done, etcdsnap.HashVerified, err
 	}
-	m, err := find(ctx, r.from, r.o.Name, r.o.ClusterID)
+	m, err := findManifest(ctx, r.from, r.opts.Name, r.opts.ClusterID)
 	if err != nil {
-		return "", nil, 0, hintAtChanges(ctx, r.from, r.o.Name, err)
+		return "", nil, 0, explainIfArchive(ctx, r.from, r.opts.Name, err)
 	}
-	err = checkKeys(m, keys)
+	err = checkIdentities(m, keys)
 	if err == nil {
-		err = checkFree(r.swap.parent(), m.restoreBytes())
-	}
-	if err == nil {
-		err = unpackTo(ctx, r.from, m, keys, r.swap.spool)
+		err = checkFreeSpace(r.swap.parent(), m.restoreSpaceBytes())
 	}
 	if err == nil {
-		err = checkContents(m, r.swap.spool)
+		err = extractSnapshot(ctx, r.from, m, keys, r.swap.snapshotPath)
 	}
 	if err == nil {
-		r.keyspaces, err = unpackKeyspaces(ctx, r.from, m, keys, r.swap.keyspaces)
+		err = checkContents(m, r.swap.snapshotPath)
 	}
-	return r.swap.spool, &Restored{Manifest: m}, etcdsnap.HashVerified, err
+	if err == nil {
+		r.keyspaces, err = extractKeyspaces(ctx, r.from, m, keys, r.swap.keyspacesDir)
+	}
+	return r.swap.snapshotPath, &Result{Manifest: m}, etcdsnap.HashVerified, err
 }
 
 // fetchRawSnapshot returns the local path of a raw snapshot file. It downloads the file unless the
 // destination is a local directory.
-func (r *restorer) bareFile(ctx context.Context) (string, error) {
-	source, size, err := r.from.Open(ctx, r.o.Name)
+func (r *restorer) fetchRawSnapshot(ctx context.Context) (string, error) {
+	source, size, err := r.from.Open(ctx, r.opts.Name)
 	if err != nil {
 		return "", err
 	}
 	defer func() { _ = source.Close() }() // read-only
-	r.fingerprint = fingerprintOf(source, size)
-	if err := checkFree(r.swap.parent(), restoreBytes(size)); err != nil {
+	r.fingerprint = snapshotFingerprint(source, size)
+	if err := checkFreeSpace(r.swap.parent(), restoreSpaceBytes(size)); err != nil {
 		return "", err
 	}
-	if p, ok := r.from.LocalPath(r.o.Name); ok {
+	if p, ok := r.from.LocalPath(r.opts.Name); ok {
 		return p, nil
 	}
-	return r.swap.spool, copyTo(ctx, source, r.swap.spool)
+	return r.swap.snapshotPath, downloadToFile(ctx, source, r.swap.snapshotPath)
 }
 
-func copyTo(ctx context.Context, source io.Reader, file string) error {
+func downloadToFile(ctx context.Context, source io.Reader, file string) error {
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return failure.LocalIO("create file", err)
 	}
-	return errors.Join(copyBare(ctx, source, f), f.Close())
+	return errors.Join(copyRaw(ctx, source, f), f.Close())
 }

@@ -17,7 +17,7 @@ import (
 // It restores that backup, or fails if the first one is already in place.
 func TestOnceWithAnotherBackup(t *testing.T) {
 	t.Parallel()
-	endpoint, client := serve(t, 5)
+	endpoint, client := startMember(t, 5)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
 	if _, err := client.Put(t.Context(), "later", "x"); err != nil {
@@ -25,7 +25,7 @@ func TestOnceWithAnotherBackup(t *testing.T) {
 	}
 	second := take(t, endpoint, "c", dest, nil)
 	for crash, first := 0, errCrash; first != nil; crash++ {
-		k := newKept(t, dest, true)
+		k := newSwapFixture(t, dest, true)
 		_, first = k.restore(crash)
 		installed := k.isNew(k.dir)
 		k.options.Name = "c"
@@ -42,15 +42,15 @@ func TestOnceWithAnotherBackup(t *testing.T) {
 	}
 }
 
-func TestSealDifferences(t *testing.T) {
+func TestRestoreRecordDifferences(t *testing.T) {
 	t.Parallel()
-	var current seal
+	var current restoreRecord
 	if err := json.Unmarshal(read(t, filepath.Join("testdata", "seal.json")), &current); err != nil {
 		t.Fatal(err)
 	}
 	legacy := current
-	legacy.Request = nil
-	at := current.Restored.Until.Time
+	legacy.Args = nil
+	at := current.Result.Point.Time
 	for _, c := range []struct {
 		change func(*RestoreOptions)
 		// differs is the argument that should be reported. legacy means that a record from an older version
@@ -69,10 +69,10 @@ func TestSealDifferences(t *testing.T) {
 		{func(o *RestoreOptions) { o.Until = pitr.Target{Time: at.Add(-time.Second)} }, "--until", true},
 		{func(o *RestoreOptions) { o.Until = pitr.Target{Time: at.Add(time.Hour)} }, "--until", true},
 		{func(o *RestoreOptions) { o.Until = pitr.Target{Revision: 5} }, "--until-revision", true},
-		{func(o *RestoreOptions) { o.Until = pitr.Target{Time: at, Revision: current.Restored.Until.Revision} }, "", true},
+		{func(o *RestoreOptions) { o.Until = pitr.Target{Time: at, Revision: current.Result.Point.Revision} }, "", true},
 		{func(o *RestoreOptions) { o.Until = pitr.Target{Time: at, Revision: 5} }, "--until-revision", true},
 		{func(o *RestoreOptions) {
-			o.Until = pitr.Target{Time: at.Add(-time.Second), Revision: current.Restored.Until.Revision}
+			o.Until = pitr.Target{Time: at.Add(-time.Second), Revision: current.Result.Point.Revision}
 		}, "--until", true},
 		{func(o *RestoreOptions) { o.Keyspace = "tenant" }, "--keyspace", true},
 		{func(o *RestoreOptions) { o.BumpRevision = 0 }, "--bump-revision", true},
@@ -93,8 +93,8 @@ func TestSealDifferences(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for s, want := range map[*seal]bool{&current: c.differs != "", &legacy: c.differs != "" && c.legacy} {
-			got := strings.Join(s.differences(o, newRequest(o, from)), ", ")
+		for s, want := range map[*restoreRecord]bool{&current: c.differs != "", &legacy: c.differs != "" && c.legacy} {
+			got := strings.Join(s.differences(o, newRestoreArgs(o, from)), ", ")
 			if (got != "") != want || want && !strings.Contains(got, c.differs+" ") {
 				t.Errorf("changed %q, legacy seal %t: the differences are %q", c.differs, s == &legacy, got)
 			}

@@ -21,38 +21,38 @@ import (
 const flatFormat, segmentFormat = 1, 2
 
 // goldenArchives holds a change archive of each format, written by the first version that supported it.
-var goldenChanges = map[int]string{flatFormat: "pitr/testdata/changes1", segmentFormat: "pitr/testdata/changes2"}
+var goldenArchives = map[int]string{flatFormat: "pitr/testdata/changes1", segmentFormat: "pitr/testdata/changes2"}
 
 var writeChanges = flag.Bool("changes.write", false, "write the change archive of the newest format to testdata, if it is missing")
 
-func writeGoldenChanges(t *testing.T) {
-	must(t)(nil, os.Mkdir(goldenChanges[segmentFormat], 0o755))
-	endpoint, client := serve(t, 2)
+func writeGoldenArchive(t *testing.T) {
+	must(t)(nil, os.Mkdir(goldenArchives[segmentFormat], 0o755))
+	endpoint, client := startMember(t, 2)
 	a := addKeyspace(t, endpoint, client, "a", 1)
-	f := follow(t, followOptions(goldenChanges[segmentFormat], Members{Endpoints: []string{endpoint}}))
-	f.stored()
+	f := startArchiver(t, archiverOptions(goldenArchives[segmentFormat], Members{Endpoints: []string{endpoint}}))
+	f.flushedPoint()
 	must(t)(client.Delete(t.Context(), "k0"))
 	f.ForceCheckpoint(2) // a pack with a checkpoint, and a recent segment
-	f.stored()
+	f.flushedPoint()
 	must(t)(a.Txn(t.Context()).Then(clientv3.OpPut("x", "1"), clientv3.OpPut("y", "2")).Commit())
-	f.stored()
-	f.stored()
+	f.flushedPoint()
+	f.flushedPoint()
 	must(t)(nil, f.Prune(t.Context()))
 }
 
-func TestChangesOfEachFormat(t *testing.T) {
+func TestArchiveOfEachFormat(t *testing.T) {
 	if *writeChanges {
-		writeGoldenChanges(t)
+		writeGoldenArchive(t)
 	}
 	for format, length := range map[int]time.Duration{flatFormat: 3 * time.Second, segmentFormat: 4 * time.Second} {
-		dir, first, last := goldenChanges[format], longAgo.Add(1001*time.Millisecond), longAgo.Add(length+time.Millisecond)
+		dir, first, last := goldenArchives[format], longAgo.Add(1001*time.Millisecond), longAgo.Add(length+time.Millisecond)
 		firstKeys := map[string]string{"": "revision 3: k0=value 0(2 2 1 0) k1=value 1(3 3 1 0)", "a": "revision 2: k0=a(2 2 1 0)"}
 		lastKeys := map[string]string{"": "revision 4: k1=value 1(3 3 1 0)", "a": "revision 3: k0=a(2 2 1 0) x=1(3 3 1 0) y=2(3 3 1 0)"}
-		wantMoment(t, dir, at(pitr.Target{Time: first}), first, firstKeys)
-		wantMoment(t, dir, at(pitr.Target{Revision: 3}), first, firstKeys)
-		wantMoment(t, dir, at(pitr.Target{Latest: true}), last, lastKeys)
-		wantMoment(t, dir, at(pitr.Target{Revision: 4}), last, lastKeys)
-		_, _, err := restoreUntil(t, dir, at(pitr.Target{}), nil)
+		wantPoint(t, dir, withTarget(pitr.Target{Time: first}), first, firstKeys)
+		wantPoint(t, dir, withTarget(pitr.Target{Revision: 3}), first, firstKeys)
+		wantPoint(t, dir, withTarget(pitr.Target{Latest: true}), last, lastKeys)
+		wantPoint(t, dir, withTarget(pitr.Target{Revision: 4}), last, lastKeys)
+		_, _, err := restoreUntil(t, dir, withTarget(pitr.Target{}), nil)
 		if failure.ReasonOf(err) != failure.InvalidArgument || !strings.Contains(err.Error(), "specify --until") {
 			t.Errorf("format %d without a point: %v", format, err)
 		}
@@ -72,7 +72,7 @@ func goldenObjects(t testing.TB, dest string) (files []string) {
 }
 
 // Both verify and restore reject an archive whose second segment is corrupt or missing.
-func TestDamagedChanges(t *testing.T) {
+func TestCorruptArchive(t *testing.T) {
 	t.Parallel()
 	resealed := func(b []byte) []byte {
 		sum := sha256.Sum256(b[:len(b)-sha256.Size])
@@ -89,7 +89,7 @@ func TestDamagedChanges(t *testing.T) {
 		"of a newer format": {func(b, _ []byte) []byte { b[len("MSCHANGE")] = segmentFormat + 1; return resealed(b) }, failure.NewerFormat},
 		"missing":           {func(_, _ []byte) []byte { return nil }, failure.Corrupt},
 	} {
-		for format, golden := range goldenChanges {
+		for format, golden := range goldenArchives {
 			dest, name := t.TempDir(), fmt.Sprint("format ", format, ", ", name)
 			must(t)(nil, os.CopyFS(dest, os.DirFS(golden)))
 			files := goldenObjects(t, dest)
@@ -97,10 +97,10 @@ func TestDamagedChanges(t *testing.T) {
 			if write(t, files[1], b); b == nil {
 				must(t)(nil, os.Remove(files[1]))
 			}
-			_, err := VerifyChanges(t.Context(), VerifyOptions{Name: "all", From: destination.Location{URL: dest}, Logger: quiet})
+			_, err := VerifyArchive(t.Context(), VerifyOptions{Name: "all", From: destination.Location{URL: dest}, Logger: discardLogger})
 			wantReason(t, "verify, "+name, err, c.verify)
 			for _, u := range []pitr.Target{{Latest: true}, {Time: longAgo.Add(5 * time.Second)}, {Revision: 4}} {
-				_, _, err = restoreUntil(t, dest, at(u), nil)
+				_, _, err = restoreUntil(t, dest, withTarget(u), nil)
 				if u.Revision != 0 && b == nil {
 					wantReason(t, "restore a revision, "+name, err, failure.TargetUnreachable)
 					continue
@@ -114,7 +114,7 @@ func TestDamagedChanges(t *testing.T) {
 func TestDeleteKeepsForeignFilesInAnArchive(t *testing.T) {
 	t.Parallel()
 	dest := t.TempDir()
-	for _, golden := range goldenChanges {
+	for _, golden := range goldenArchives {
 		must(t)(nil, os.CopyFS(dest, os.DirFS(golden)))
 	}
 	objects := goldenObjects(t, dest)

@@ -20,12 +20,12 @@ const readyTimeout = time.Minute
 
 // runTestMember restores verified snapshots into dir, starts a temporary member on it, and returns a summary
 // of the default keyspace. It also reads all other keyspaces.
-func serveOnce(ctx context.Context, file string, others []keyspace, dir string, revision int64, logger *slog.Logger) (h held, err error) {
-	c, err := throwAway(dir, logger)
+func runTestMember(ctx context.Context, file string, others []keyspaceEntry, dir string, revision int64, logger *slog.Logger) (h contentSummary, err error) {
+	c, err := testMemberConfig(dir, logger)
 	if err != nil {
 		return h, err
 	}
-	if err := storage.Restore(ctx, c, storage.RestoreOptions{File: file, Check: etcdsnap.HashVerified, Keyspaces: restored(others)}); err != nil {
+	if err := storage.Restore(ctx, c, storage.RestoreOptions{File: file, Check: etcdsnap.HashVerified, Keyspaces: toRestoredKeyspaces(others)}); err != nil {
 		return h, err
 	}
 	n, err := node.Start(ctx, c)
@@ -50,11 +50,11 @@ func serveOnce(ctx context.Context, file string, others []keyspace, dir string, 
 		}
 	}
 	got, err := n.Content(revision)
-	return held{compactRevision: max(got.CompactRevision, 0), keys: got.Keys, hash: got.Hash}, err
+	return contentSummary{compactRevision: max(got.CompactRevision, 0), keys: got.Keys, hash: got.Hash}, err
 }
 
 // testMemberConfig returns the configuration of a temporary member that listens only on loopback.
-func throwAway(dir string, logger *slog.Logger) (config.Config, error) {
+func testMemberConfig(dir string, logger *slog.Logger) (config.Config, error) {
 	local, err := config.ParseURLs("listen", "http://127.0.0.1:0")
 	if err != nil {
 		return config.Config{}, err

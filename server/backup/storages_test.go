@@ -15,27 +15,27 @@ import (
 )
 
 // immutableStore has a retention policy that forbids overwriting and deleting objects.
-type protected struct{ destination.Store }
+type immutableStore struct{ destination.Store }
 
-func (p protected) Put(ctx context.Context, name string, r io.Reader, most int64) error {
-	if there, _, err := p.Open(ctx, name); err == nil {
-		_ = there.Close() // nothing was read
+func (p immutableStore) Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error {
+	if exists, _, err := p.Open(ctx, name); err == nil {
+		_ = exists.Close() // nothing was read
 		return failure.Errorf(failure.AccessDenied, "%s is protected", name)
 	}
-	return p.Store.Put(ctx, name, r, most)
+	return p.Store.Put(ctx, name, r, maxBytes)
 }
 
-func (p protected) Delete(_ context.Context, name string) error {
+func (p immutableStore) Delete(_ context.Context, name string) error {
 	return failure.Errorf(failure.AccessDenied, "%s is protected", name)
 }
 
 // staleReadStore keeps returning the first version of an object.
-type stale struct {
+type staleReadStore struct {
 	destination.Store
 	first map[string][]byte
 }
 
-func (s stale) Open(ctx context.Context, name string) (io.ReadCloser, int64, error) {
+func (s staleReadStore) Open(ctx context.Context, name string) (io.ReadCloser, int64, error) {
 	r, size, err := s.Store.Open(ctx, name)
 	if err != nil {
 		return r, size, err
@@ -52,21 +52,21 @@ func (s stale) Open(ctx context.Context, name string) (io.ReadCloser, int64, err
 
 // After a process is killed, its successor either cannot overwrite the name lock, or still reads the old lock
 // after overwriting it.
-func TestClaimThatCannotBeReplaced(t *testing.T) {
+func TestNameLockCannotBeOverwritten(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
+	endpoint, _ := startMember(t, 10)
 	for what, change := range map[string]func(destination.Store) destination.Store{
-		"protected": func(s destination.Store) destination.Store { return protected{s} },
-		"stale":     func(s destination.Store) destination.Store { return stale{s, map[string][]byte{}} },
+		"protected": func(s destination.Store) destination.Store { return immutableStore{s} },
+		"stale":     func(s destination.Store) destination.Store { return staleReadStore{s, map[string][]byte{}} },
 	} {
 		dest := t.TempDir()
-		killed := kill(t, endpoint, dest, lastStepFile)
-		next, err := newTaker(takeOptions(t, endpoint, "b", dest))
+		killed := takeAndKill(t, endpoint, dest, commitMarkerFile)
+		next, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 		if err != nil {
 			t.Fatal(err)
 		}
-		next.to = change(next.to)
-		claim, _, err := next.to.Open(t.Context(), killed.claimed) // staleReadStore returns this version from now on
+		next.dest = change(next.dest)
+		claim, _, err := next.dest.Open(t.Context(), killed.lockName) // staleReadStore returns this version from now on
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -75,19 +75,19 @@ func TestClaimThatCannotBeReplaced(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 			continue
 		}
-		verifies(t, what, dest)
+		wantVerified(t, what, dest)
 	}
 }
 
 // A process that started after one deletion must still notice the next deletion.
 func TestDeletionsDiffer(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
+	endpoint, _ := startMember(t, 10)
 	dest := t.TempDir()
 	own := take(t, endpoint, "b", dest, nil).ClusterID
 	deletion := func() string {
-		wantReason(t, "interrupted", remove(t.Context(), &failing{openDir(t, dest), 0}, "b", own), failure.Unreachable)
-		return string(read(t, filepath.Join(dest, "b", claimPrefix+own)))
+		wantReason(t, "interrupted", deleteBackup(t.Context(), &failingDeleteStore{openDir(t, dest), 0}, "b", own), failure.Unreachable)
+		return string(read(t, filepath.Join(dest, "b", lockPrefix+own)))
 	}
 	if first, second := deletion(), deletion(); first == second {
 		t.Errorf("both deletions write %q", first)
@@ -95,12 +95,12 @@ func TestDeletionsDiffer(t *testing.T) {
 }
 
 // staleListStore omits the newest files from listings.
-type unlisted struct{ destination.Store }
+type staleListStore struct{ destination.Store }
 
-func (u unlisted) Files(ctx context.Context, name string) ([]string, error) {
+func (u staleListStore) Files(ctx context.Context, name string) ([]string, error) {
 	files, err := u.Store.Files(ctx, name)
 	return slices.DeleteFunc(files, func(file string) bool {
-		return file == manifestFile || strings.HasPrefix(file, lastStepFile) || strings.HasPrefix(file, claimPrefix)
+		return file == manifestFile || strings.HasPrefix(file, commitMarkerFile) || strings.HasPrefix(file, lockPrefix)
 	}), err
 }
 
@@ -108,22 +108,22 @@ func (u unlisted) Files(ctx context.Context, name string) ([]string, error) {
 // must not delete the backup's objects.
 func TestLaggingLists(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
+	endpoint, _ := startMember(t, 10)
 	for _, after := range []bool{false, true} {
 		dest := t.TempDir()
 		begin := func(name string) {
 			if path.Base(name) != manifestFile {
 				return
 			}
-			next, err := newTaker(takeOptions(t, endpoint, "b", dest))
+			next, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 			if err != nil {
 				t.Fatal(err)
 			}
-			next.scratch = &scratch{dir: t.TempDir()}
-			next.to = &interrupted{Store: unlisted{next.to}, at: snapshotFile}
+			next.scratch = &scratchDir{dir: t.TempDir()}
+			next.dest = &killingStore{Store: staleListStore{next.dest}, at: snapshotFile}
 			wantReason(t, "the next process", next.take(t.Context()), failure.Failed)
 		}
-		k, err := newTaker(takeOptions(t, endpoint, "b", dest))
+		k, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -131,12 +131,12 @@ func TestLaggingLists(t *testing.T) {
 			take(t, endpoint, "b", dest, nil)
 			begin(manifestFile)
 		} else {
-			k.to = meanwhile{Store: k.to, before: begin}
+			k.dest = hookStore{Store: k.dest, before: begin}
 			if _, err := k.run(t.Context()); err != nil {
 				t.Error(err)
 			}
 		}
-		verifies(t, "after the next process", dest)
+		wantVerified(t, "after the next process", dest)
 	}
 }
 
@@ -144,48 +144,48 @@ func TestLaggingLists(t *testing.T) {
 // store completes that upload later, it must not overwrite the snapshot of the complete backup.
 func TestUploadBehindALaggingList(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
+	endpoint, _ := startMember(t, 10)
 	dest := t.TempDir()
-	killed := kill(t, endpoint, dest, snapshotFile)
-	next, err := newTaker(takeOptions(t, endpoint, "b", dest))
+	killed := takeAndKill(t, endpoint, dest, snapshotFile)
+	next, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 	if err != nil {
 		t.Fatal(err)
 	}
-	next.to = unlisted{next.to}
+	next.dest = staleListStore{next.dest}
 	if _, err := next.run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	write(t, filepath.Join(dest, killed.m.snapshot().name), []byte("late"))
-	verifies(t, "after the late upload", dest)
+	write(t, filepath.Join(dest, killed.manifest.snapshotObject().name), []byte("late"))
+	wantVerified(t, "after the late upload", dest)
 }
 
 // fullStore has no free space until a given snapshot is deleted.
-type full struct {
+type fullStore struct {
 	destination.Store
 	by string
 }
 
-func (f full) Put(ctx context.Context, name string, r io.Reader, most int64) error {
-	if there, _, err := f.Open(ctx, f.by); err == nil {
-		_ = there.Close() // nothing was read
+func (f fullStore) Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error {
+	if exists, _, err := f.Open(ctx, f.by); err == nil {
+		_ = exists.Close() // nothing was read
 		return failure.Errorf(failure.DestinationFull, "no room for %s", name)
 	}
-	return f.Store.Put(ctx, name, r, most)
+	return f.Store.Put(ctx, name, r, maxBytes)
 }
 
 // The files of a killed process leave no space at the destination for a name lock.
 func TestLeftoversFillTheDestination(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 10)
+	endpoint, _ := startMember(t, 10)
 	dest := t.TempDir()
-	killed := kill(t, endpoint, dest, lastStepFile)
-	next, err := newTaker(takeOptions(t, endpoint, "b", dest))
+	killed := takeAndKill(t, endpoint, dest, commitMarkerFile)
+	next, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 	if err != nil {
 		t.Fatal(err)
 	}
-	next.to = full{openDir(t, dest), killed.m.snapshot().name}
+	next.dest = fullStore{openDir(t, dest), killed.manifest.snapshotObject().name}
 	if _, err := next.run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	verifies(t, "after the destination was full", dest)
+	wantVerified(t, "after the destination was full", dest)
 }

@@ -31,48 +31,48 @@ import (
 // Undo renames DIR to .written-ID, and .before-ID back to DIR. If no client has written to .written-ID, it is
 // renamed to .undone-ID and deleted; otherwise it is kept until finish deletes it. Finish renames .before-ID
 // to .old-ID before deleting it, so that an undo never brings back a partially deleted directory.
-type swap struct {
-	fs        disk.FS
-	dir, once string
+type dirSwap struct {
+	fs             disk.FS
+	dir, restoreID string
 	// workDir contains newDir, the new data directory; snapshotPath, the decoded snapshot; and keyspacesDir,
 	// which holds the snapshots of the non-default keyspaces.
-	work, fresh, spool, keyspaces string
-	before, old, written, undone  string
+	workDir, newDir, snapshotPath, keyspacesDir      string
+	previousDir, discardedDir, writtenDir, undoneDir string
 	// legacyNewDir is where older versions built the new data directory.
-	legacyFresh string
+	legacyNewDir string
 }
 
 // lockFile is the file that package datadir locks while a member runs.
 const lockFile = "LOCK"
 
-var oncePattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,62}[A-Za-z0-9])?$`)
+var restoreIDPattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,62}[A-Za-z0-9])?$`)
 
-func newSwap(f disk.FS, dir, once string) (*swap, error) {
+func newDirSwap(f disk.FS, dir, restoreID string) (*dirSwap, error) {
 	if dir == "" {
 		return nil, failure.Errorf(failure.InvalidArgument, "--data-dir is required")
 	}
-	if once != "" && !oncePattern.MatchString(once) {
-		return nil, failure.Errorf(failure.InvalidArgument, "--once=%s is not valid: expected at most 64 letters, digits, '.', '_' and '-'", once)
+	if restoreID != "" && !restoreIDPattern.MatchString(restoreID) {
+		return nil, failure.Errorf(failure.InvalidArgument, "--once=%s is not valid: expected at most 64 letters, digits, '.', '_' and '-'", restoreID)
 	}
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, failure.Errorf(failure.InvalidArgument, "--data-dir: %w", err)
 	}
-	s := &swap{fs: f, dir: dir, once: once}
+	s := &dirSwap{fs: f, dir: dir, restoreID: restoreID}
 	suffix := ""
-	if once != "" {
-		suffix = "-" + once
+	if restoreID != "" {
+		suffix = "-" + restoreID
 	}
-	s.work, s.legacyFresh = dir+".metastore-restore"+suffix, dir+".new"+suffix
-	s.fresh, s.spool, s.keyspaces = filepath.Join(s.work, "data"), filepath.Join(s.work, snapshotFile), filepath.Join(s.work, "keyspaces")
-	s.before, s.old, s.undone = dir+".before"+suffix, dir+".old"+suffix, dir+".undone"+suffix
-	s.written = dir + ".written" + suffix
+	s.workDir, s.legacyNewDir = dir+".metastore-restore"+suffix, dir+".new"+suffix
+	s.newDir, s.snapshotPath, s.keyspacesDir = filepath.Join(s.workDir, "data"), filepath.Join(s.workDir, snapshotFile), filepath.Join(s.workDir, "keyspaces")
+	s.previousDir, s.discardedDir, s.undoneDir = dir+".before"+suffix, dir+".old"+suffix, dir+".undone"+suffix
+	s.writtenDir = dir + ".written" + suffix
 	return s, nil
 }
 
-func (s *swap) parent() string { return filepath.Dir(s.dir) }
+func (s *dirSwap) parent() string { return filepath.Dir(s.dir) }
 
-func (s *swap) exists(dir string) (bool, error) {
+func (s *dirSwap) exists(dir string) (bool, error) {
 	_, err := s.fs.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
@@ -83,83 +83,83 @@ func (s *swap) exists(dir string) (bool, error) {
 	return true, nil
 }
 
-func (s *swap) requireAbsent(dirs ...string) error {
+func (s *dirSwap) requireAbsent(dirs ...string) error {
 	for _, dir := range dirs {
-		there, err := s.exists(dir)
+		exists, err := s.exists(dir)
 		if err != nil {
 			return err
 		}
-		if there {
-			return foreignError(dir)
+		if exists {
+			return foreignDirError(dir)
 		}
 	}
 	return nil
 }
 
-func (s *swap) existsError() error {
+func (s *dirSwap) existsError() error {
 	return failure.Errorf(failure.AlreadyExists, "data directory %s already exists; specify --once to replace it", s.dir)
 }
 
 // completedRestore returns the record of the restore with this ID if that restore has completed, and nil
 // otherwise. Without an ID, it fails if the data directory exists.
-func (s *swap) done() (*seal, error) {
-	there, err := s.exists(s.dir)
+func (s *dirSwap) completedRestore() (*restoreRecord, error) {
+	exists, err := s.exists(s.dir)
 	if err != nil {
 		return nil, err
 	}
-	if s.once == "" {
-		if there {
+	if s.restoreID == "" {
+		if exists {
 			return nil, s.existsError()
 		}
 		return nil, nil
 	}
-	if found, err := s.readSeal(s.dir); err != nil || found != nil {
-		return found, err
+	if record, err := s.readRecord(s.dir); err != nil || record != nil {
+		return record, err
 	}
-	if kept, err := s.readSeal(s.written); err != nil || kept == nil {
+	if undone, err := s.readRecord(s.writtenDir); err != nil || undone == nil {
 		return nil, err
 	}
 	// This restore was undone and its data was kept. Refuse to run it again, because undo and finish could
 	// not distinguish the two runs.
 	next := "finish"
-	if !there {
-		before, err := s.exists(s.before)
+	if !exists {
+		before, err := s.exists(s.previousDir)
 		if err != nil {
 			return nil, err
 		}
 		if !before {
-			return nil, failure.Errorf(failure.AlreadyExists, "restore %s was undone, and its data is kept in %s; use a different --once ID", s.once, s.written)
+			return nil, failure.Errorf(failure.AlreadyExists, "restore %s was undone, and its data is kept in %s; use a different --once ID", s.restoreID, s.writtenDir)
 		}
 		next = "undo" // the undo was interrupted
 	}
 	return nil, failure.Errorf(failure.AlreadyExists, "restore %s was undone, and its data is kept in %s; run metastore backup "+
 		"%s --data-dir=%s --once=%s first, or use a different --once ID",
-		s.once, s.written, next, s.dir, s.once)
+		s.restoreID, s.writtenDir, next, s.dir, s.restoreID)
 }
 
 // prepare rolls back an interrupted attempt, creates an empty work directory, and returns the lock on that
 // directory.
-func (s *swap) prepare() (io.Closer, error) {
-	if err := s.removeWork(); err != nil {
+func (s *dirSwap) prepare() (io.Closer, error) {
+	if err := s.removeWorkDir(); err != nil {
 		return nil, err
 	}
-	if s.once != "" {
+	if s.restoreID != "" {
 		if err := s.rollBack(); err != nil {
 			return nil, err
 		}
-		if err := s.requireAbsent(s.old, s.written, s.undone); err != nil { // undo and finish need these paths
+		if err := s.requireAbsent(s.discardedDir, s.writtenDir, s.undoneDir); err != nil { // undo and finish need these paths
 			return nil, err
 		}
 	}
-	return s.createWork()
+	return s.createWorkDir()
 }
 
 // rollBack moves the replaced data directory back, if there is one. It then deletes the restored directories
 // that no client has written to.
-func (s *swap) rollBack() error {
-	before, err := s.hasBefore()
+func (s *dirSwap) rollBack() error {
+	before, err := s.hasPrevious()
 	if err == nil && before {
-		err = s.rename(s.before, s.dir)
+		err = s.rename(s.previousDir, s.dir)
 	}
 	if err != nil {
 		return err
@@ -167,27 +167,27 @@ func (s *swap) rollBack() error {
 	if err := s.unmarkReplaced(); err != nil {
 		return err
 	}
-	if found, err := s.readSeal(s.legacyFresh); err != nil {
+	if record, err := s.readRecord(s.legacyNewDir); err != nil {
 		return err
-	} else if found != nil {
-		if err := s.removeMarked(s.legacyFresh, sealFile); err != nil {
+	} else if record != nil {
+		if err := s.removeIfMarked(s.legacyNewDir, restoreRecordFile); err != nil {
 			return err
 		}
 	}
-	return s.removeSealed(s.undone)
+	return s.removeIfRestored(s.undoneDir)
 }
 
 // checkReplaceable returns an error unless the existing directory is empty or a MetaStore data directory. It
 // also rejects a directory that contains source, which is the local path of the backup, or empty.
-func (s *swap) checkReplaceable(source string) error {
-	if there, err := s.exists(s.dir); err != nil || !there {
+func (s *dirSwap) checkReplaceable(source string) error {
+	if exists, err := s.exists(s.dir); err != nil || !exists {
 		return err
 	}
-	owned, foreign, err := s.owned(s.dir)
+	owned, foreign, err := s.classifyEntries(s.dir)
 	if err != nil {
 		return failure.LocalIO("list "+s.dir, err)
 	}
-	if !datadir.Recognize(owned, foreign) {
+	if !datadir.IsEmptyOrDataDir(owned, foreign) {
 		return failure.Errorf(failure.InvalidArgument, "--data-dir=%s is not a MetaStore data directory: it contains %q; --once "+
 			"replaces only a data directory or an empty directory",
 			s.dir, append(foreign, owned...)[0])
@@ -201,18 +201,18 @@ func (s *swap) checkReplaceable(source string) error {
 }
 
 // replace moves the completed new data directory into place.
-func (s *swap) replace() error {
-	for _, unpacked := range []string{s.spool, s.keyspaces} { // delete these first, so that a crash after the renames does not leave them behind
+func (s *dirSwap) replace() error {
+	for _, unpacked := range []string{s.snapshotPath, s.keyspacesDir} { // delete these first, so that a crash after the renames does not leave them behind
 		if err := s.fs.RemoveAll(unpacked); err != nil {
 			return failure.LocalIO("remove "+unpacked, err)
 		}
 	}
-	there, err := s.exists(s.dir)
+	exists, err := s.exists(s.dir)
 	if err != nil {
 		return err
 	}
-	if there {
-		if s.once == "" {
+	if exists {
+		if s.restoreID == "" {
 			return s.existsError()
 		}
 		lock, err := s.lock()
@@ -220,18 +220,18 @@ func (s *swap) replace() error {
 			return err
 		}
 		defer func() { _ = lock.Close() }() // the lock is released on process exit at the latest
-		if err := s.mark(s.dir, s.replacedMarker()); err != nil {
+		if err := s.createMarker(s.dir, s.replacedMarker()); err != nil {
 			return err
 		}
-		if err := s.rename(s.dir, s.before); err != nil {
+		if err := s.rename(s.dir, s.previousDir); err != nil {
 			return errors.Join(err, s.unmarkReplaced())
 		}
 	}
-	return s.rename(s.fresh, s.dir)
+	return s.rename(s.newDir, s.dir)
 }
 
 // lock locks the data directory. It fails if a member is running on it.
-func (s *swap) lock() (io.Closer, error) {
+func (s *dirSwap) lock() (io.Closer, error) {
 	lock, err := s.fs.Lock(filepath.Join(s.dir, lockFile))
 	if errors.Is(err, disk.ErrLocked) {
 		return nil, failure.Errorf(failure.Failed, "data directory %s is in use by another process", s.dir)
@@ -243,7 +243,7 @@ func (s *swap) lock() (io.Closer, error) {
 }
 
 // rename durably renames a directory. It fails if the target exists.
-func (s *swap) rename(from, to string) error {
+func (s *dirSwap) rename(from, to string) error {
 	if err := s.requireAbsent(to); err != nil {
 		return err
 	}

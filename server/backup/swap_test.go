@@ -16,12 +16,12 @@ var errCrash = errors.New("crash")
 
 // crashingFS simulates a crash before a given file system change: that change and all later ones fail without
 // effect.
-type crashing struct {
+type crashingFS struct {
 	disk.FS
 	left int
 }
 
-func (c *crashing) change() error {
+func (c *crashingFS) change() error {
 	if c.left == 0 {
 		return errCrash
 	}
@@ -29,49 +29,49 @@ func (c *crashing) change() error {
 	return nil
 }
 
-func (c *crashing) Create(name string) (disk.File, error) {
+func (c *crashingFS) Create(name string) (disk.File, error) {
 	if err := c.change(); err != nil {
 		return nil, err
 	}
 	return c.FS.Create(name)
 }
 
-func (c *crashing) MkdirAll(dir string) error {
+func (c *crashingFS) MkdirAll(dir string) error {
 	if err := c.change(); err != nil {
 		return err
 	}
 	return c.FS.MkdirAll(dir)
 }
 
-func (c *crashing) Rename(from, to string) error {
+func (c *crashingFS) Rename(from, to string) error {
 	if err := c.change(); err != nil {
 		return err
 	}
 	return c.FS.Rename(from, to)
 }
 
-func (c *crashing) Remove(name string) error {
+func (c *crashingFS) Remove(name string) error {
 	if err := c.change(); err != nil {
 		return err
 	}
 	return c.FS.Remove(name)
 }
 
-func (c *crashing) RemoveAll(name string) error {
+func (c *crashingFS) RemoveAll(name string) error {
 	if err := c.change(); err != nil {
 		return err
 	}
 	return c.FS.RemoveAll(name)
 }
 
-func (c *crashing) SyncDir(dir string) error {
+func (c *crashingFS) SyncDir(dir string) error {
 	if err := c.change(); err != nil {
 		return err
 	}
 	return c.FS.SyncDir(dir)
 }
 
-func (c *crashing) Lock(name string) (io.Closer, error) {
+func (c *crashingFS) Lock(name string) (io.Closer, error) {
 	if err := c.change(); err != nil {
 		return nil, err
 	}
@@ -81,24 +81,24 @@ func (c *crashing) Lock(name string) (io.Closer, error) {
 // oldFiles are the files in the data directory that is replaced.
 var oldFiles = []string{"MARKER", "engine", "log"}
 
-func finish(dir, once string) error {
-	_, err := Finish(dir, once)
+func finish(dir, restoreID string) error {
+	_, err := Finish(dir, restoreID)
 	return err
 }
 
 // swapFixture is a data directory together with a backup to replace it with.
-type kept struct {
+type swapFixture struct {
 	t       *testing.T
 	options RestoreOptions
 	dir     string
 }
 
 // newSwapFixture returns a fixture. The data directory is created only if exists is true.
-func newKept(t *testing.T, dest string, there bool) *kept {
-	k := &kept{t: t, dir: filepath.Join(t.TempDir(), "data")}
+func newSwapFixture(t *testing.T, dest string, exists bool) *swapFixture {
+	k := &swapFixture{t: t, dir: filepath.Join(t.TempDir(), "data")}
 	k.options = restoreOptions("b", dest, k.dir)
 	for _, f := range oldFiles {
-		if there {
+		if exists {
 			if err := os.MkdirAll(k.dir, 0o700); err != nil {
 				t.Fatal(err)
 			}
@@ -110,18 +110,18 @@ func newKept(t *testing.T, dest string, there bool) *kept {
 
 // restore runs a restore that crashes after the given number of file system changes, or never if the number
 // is negative.
-func (k *kept) restore(left int) (*Restored, error) {
+func (k *swapFixture) restore(left int) (*Result, error) {
 	k.t.Helper()
 	r, err := newRestorer(k.options)
 	if err != nil {
 		k.t.Fatal(err)
 	}
-	r.swap.fs = &crashing{FS: disk.OS(), left: left}
+	r.swap.fs = &crashingFS{FS: disk.OS(), left: left}
 	return r.restore(k.t.Context())
 }
 
-func (k *kept) swap(left int) *swap {
-	s, err := newSwap(&crashing{FS: disk.OS(), left: left}, k.dir, "w1")
+func (k *swapFixture) swap(left int) *dirSwap {
+	s, err := newDirSwap(&crashingFS{FS: disk.OS(), left: left}, k.dir, "w1")
 	if err != nil {
 		k.t.Fatal(err)
 	}
@@ -129,7 +129,7 @@ func (k *kept) swap(left int) *swap {
 }
 
 // isOld and isNew report whether a directory holds the old or the restored data.
-func (k *kept) isOld(dir string) bool {
+func (k *swapFixture) isOld(dir string) bool {
 	for _, f := range oldFiles {
 		if b, err := os.ReadFile(filepath.Join(dir, f)); err != nil || string(b) != f {
 			return false
@@ -138,19 +138,19 @@ func (k *kept) isOld(dir string) bool {
 	return true
 }
 
-func (k *kept) isNew(dir string) bool {
-	found, err := k.swap(-1).readSeal(dir)
+func (k *swapFixture) isNew(dir string) bool {
+	found, err := k.swap(-1).readRecord(dir)
 	return err == nil && found != nil
 }
 
 // wantOnly checks that only the directories with these suffixes exist next to the data directory.
-func (k *kept) wantOnly(what string, suffixes ...string) {
+func (k *swapFixture) wantOnly(what string, suffixes ...string) {
 	k.t.Helper()
 	want := map[string]bool{}
 	for _, s := range suffixes {
 		want["data"+s] = true
 	}
-	for _, n := range names(k.t, filepath.Dir(k.dir)) {
+	for _, n := range listDir(k.t, filepath.Dir(k.dir)) {
 		if !want[n] {
 			k.t.Errorf("%s leaves %s", what, n)
 		}
@@ -161,19 +161,19 @@ func (k *kept) wantOnly(what string, suffixes ...string) {
 // next attempt completes it. The same holds for undo and finish.
 func TestRestoreSurvivesEveryCrash(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
+	endpoint, _ := startMember(t, 5)
 	dest := t.TempDir()
 	m := take(t, endpoint, "b", dest, nil)
-	for _, there := range []bool{true, false} {
+	for _, exists := range []bool{true, false} {
 		crashes := 0
 		for ; ; crashes++ {
-			k := newKept(t, dest, there)
+			k := newSwapFixture(t, dest, exists)
 			_, err := k.restore(crashes)
 			what := fmt.Sprintf("a restore that crashes before change %d", crashes)
-			if there && !k.isOld(k.dir) && !k.isOld(k.dir+".before-w1") {
+			if exists && !k.isOld(k.dir) && !k.isOld(k.dir+".before-w1") {
 				t.Fatalf("%s: the old data dir is gone", what)
 			}
-			if there && !k.isOld(k.dir) && !k.isNew(k.dir) && !k.isNew(k.swap(-1).fresh) {
+			if exists && !k.isOld(k.dir) && !k.isNew(k.dir) && !k.isNew(k.swap(-1).newDir) {
 				t.Fatalf("%s: nothing is in place, and nothing whole waits for it", what)
 			}
 			for range 2 {
@@ -198,12 +198,12 @@ func TestRestoreSurvivesEveryCrash(t *testing.T) {
 
 func TestSoakUndoSurvivesEveryCrash(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
+	endpoint, _ := startMember(t, 5)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
-	for _, there := range []bool{true, false} {
+	for _, exists := range []bool{true, false} {
 		for crash, err := 0, errCrash; err != nil; crash++ {
-			k := newKept(t, dest, there)
+			k := newSwapFixture(t, dest, exists)
 			if _, err := k.restore(-1); err != nil {
 				t.Fatal(err)
 			}
@@ -216,10 +216,10 @@ func TestSoakUndoSurvivesEveryCrash(t *testing.T) {
 					t.Fatalf("%s, and is repeated: %v", what, err)
 				}
 			}
-			if there != k.isOld(k.dir) {
+			if exists != k.isOld(k.dir) {
 				t.Fatalf("%s: the old data dir is not back", what)
 			}
-			if k.wantOnly(what, ""); !there {
+			if k.wantOnly(what, ""); !exists {
 				k.wantOnly(what)
 			}
 		}
@@ -228,11 +228,11 @@ func TestSoakUndoSurvivesEveryCrash(t *testing.T) {
 
 func TestFinishSurvivesEveryCrash(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
+	endpoint, _ := startMember(t, 5)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
 	for crash, err := 0, errCrash; err != nil; crash++ {
-		k := newKept(t, dest, true)
+		k := newSwapFixture(t, dest, true)
 		wantReason(t, "finish before a restore", finish(k.dir, "w1"), failure.Failed)
 		if _, err := k.restore(-1); err != nil {
 			t.Fatal(err)
@@ -260,10 +260,10 @@ func TestFinishSurvivesEveryCrash(t *testing.T) {
 // does not exist.
 func TestDataDirIsProtected(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
+	endpoint, _ := startMember(t, 5)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
-	k := newKept(t, dest, true)
+	k := newSwapFixture(t, dest, true)
 	lock, err := disk.OS().Lock(filepath.Join(k.dir, lockFile))
 	if err != nil {
 		t.Fatal(err)

@@ -24,14 +24,14 @@ const (
 	replacedPrefix = "REPLACED-"
 )
 
-func (s *swap) replacedMarker() string { return replacedPrefix + s.once }
+func (s *dirSwap) replacedMarker() string { return replacedPrefix + s.restoreID }
 
-func foreignError(dir string) error {
+func foreignDirError(dir string) error {
 	return failure.Errorf(failure.AlreadyExists, "%s already exists and does not belong to this restore; move it elsewhere", dir)
 }
 
 // list returns the entries of dir. isDir is false if dir is missing or is a file.
-func (s *swap) list(dir string) (names []string, isDir bool, err error) {
+func (s *dirSwap) list(dir string) (names []string, isDir bool, err error) {
 	names, err = s.fs.List(dir)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return nil, false, nil
@@ -42,13 +42,13 @@ func (s *swap) list(dir string) (names []string, isDir bool, err error) {
 	return names, true, nil
 }
 
-func (s *swap) hasMarker(dir, marker string) (bool, error) {
+func (s *dirSwap) hasMarker(dir, marker string) (bool, error) {
 	names, _, err := s.list(dir)
 	return slices.Contains(names, marker), err
 }
 
 // createMarker durably creates an empty marker file.
-func (s *swap) mark(dir, marker string) error {
+func (s *dirSwap) createMarker(dir, marker string) error {
 	f, err := s.fs.Create(filepath.Join(dir, marker))
 	if err == nil {
 		err = errors.Join(f.Close(), s.fs.SyncDir(dir))
@@ -60,7 +60,7 @@ func (s *swap) mark(dir, marker string) error {
 }
 
 // unmarkReplaced removes the marker from a data directory whose replacement was abandoned or undone.
-func (s *swap) unmarkReplaced() error {
+func (s *dirSwap) unmarkReplaced() error {
 	marked, err := s.hasMarker(s.dir, s.replacedMarker())
 	if err != nil || !marked {
 		return err
@@ -74,84 +74,84 @@ func (s *swap) unmarkReplaced() error {
 // hasPrevious reports whether the replaced data directory is at s.previousDir, and fails if something else is
 // there. Older versions did not mark that directory, so their restore record serves as the proof, in
 // whichever directory it is now.
-func (s *swap) hasBefore() (bool, error) {
-	if there, err := s.exists(s.before); err != nil || !there {
+func (s *dirSwap) hasPrevious() (bool, error) {
+	if exists, err := s.exists(s.previousDir); err != nil || !exists {
 		return false, err
 	}
-	if marked, err := s.hasMarker(s.before, s.replacedMarker()); err != nil || marked {
+	if marked, err := s.hasMarker(s.previousDir, s.replacedMarker()); err != nil || marked {
 		return marked, err
 	}
-	for _, dir := range []string{s.dir, s.legacyFresh, s.written, s.undone} {
-		found, err := s.readSeal(dir)
+	for _, dir := range []string{s.dir, s.legacyNewDir, s.writtenDir, s.undoneDir} {
+		record, err := s.readRecord(dir)
 		if err != nil {
 			return false, err
 		}
-		if found != nil && found.Replaced && found.Request == nil {
+		if record != nil && record.Replaced && record.Args == nil {
 			return true, nil
 		}
 	}
-	return false, foreignError(s.before)
+	return false, foreignDirError(s.previousDir)
 }
 
 // createWorkDir creates and locks the work directory.
-func (s *swap) createWork() (io.Closer, error) {
-	if err := s.requireAbsent(s.work); err != nil {
+func (s *dirSwap) createWorkDir() (io.Closer, error) {
+	if err := s.requireAbsent(s.workDir); err != nil {
 		return nil, err
 	}
-	if err := s.fs.MkdirAll(s.work); err != nil {
-		return nil, failure.LocalIO("create "+s.work, err)
+	if err := s.fs.MkdirAll(s.workDir); err != nil {
+		return nil, failure.LocalIO("create "+s.workDir, err)
 	}
-	if err := s.mark(s.work, workMarker); err != nil {
-		return nil, errors.Join(err, s.removeWork())
+	if err := s.createMarker(s.workDir, workMarker); err != nil {
+		return nil, errors.Join(err, s.removeWorkDir())
 	}
-	return s.lockWork()
+	return s.lockWorkDir()
 }
 
-func (s *swap) lockWork() (io.Closer, error) {
-	lock, err := s.fs.Lock(filepath.Join(s.work, workMarker))
+func (s *dirSwap) lockWorkDir() (io.Closer, error) {
+	lock, err := s.fs.Lock(filepath.Join(s.workDir, workMarker))
 	if errors.Is(err, disk.ErrLocked) {
-		return nil, failure.Errorf(failure.Failed, "another restore is running in %s", s.work)
+		return nil, failure.Errorf(failure.Failed, "another restore is running in %s", s.workDir)
 	}
 	if err != nil {
-		return nil, failure.LocalIO("lock "+s.work, err)
+		return nil, failure.LocalIO("lock "+s.workDir, err)
 	}
 	return lock, nil
 }
 
 // removeWorkDir deletes the work directory. It fails if a running restore is using the directory.
-func (s *swap) removeWork() error {
-	marked, err := s.hasMarker(s.work, workMarker)
+func (s *dirSwap) removeWorkDir() error {
+	marked, err := s.hasMarker(s.workDir, workMarker)
 	if err != nil {
 		return err
 	}
 	if marked {
-		lock, err := s.lockWork()
+		lock, err := s.lockWorkDir()
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(s.clear(s.work, workMarker), lock.Close()); err != nil { // close the lock before deleting the marker: NFS cannot unlink an open file
-			return failure.LocalIO("remove "+s.work, err)
+		if err := errors.Join(s.removeAllExcept(s.workDir, workMarker), lock.Close()); err != nil { // close the lock before deleting the marker: NFS cannot unlink an open file
+			return failure.LocalIO("remove "+s.workDir, err)
 		}
 	}
-	return s.removeMarked(s.work, workMarker)
+	return s.removeIfMarked(s.workDir, workMarker)
 }
 
 // removeIfRestored deletes dir if this restore created it.
-func (s *swap) removeSealed(dir string) error {
-	found, err := s.readSeal(dir)
+func (s *dirSwap) removeIfRestored(dir string) error {
+	record, err := s.readRecord(dir)
 	if err != nil {
 		return err
 	}
-	if found == nil {
-		return s.removeMarked(dir, "")
+	if record == nil {
+		return s.removeIfMarked(dir, "")
 	}
-	return s.removeMarked(dir, sealFile)
+	return s.removeIfMarked(dir, restoreRecordFile)
 }
 
 // removeIfMarked deletes dir if it contains the marker or is empty, and otherwise does nothing. The marker is
 // deleted last, so that an interrupted deletion can be retried. Files that were created by neither a member
 // nor a restore are kept, and then so is the marker.
-func (s *swap) removeMarked(dir, marker string) error {
+func (s *dirSwap) removeIfMarked(dir, marker string) error {
 	names, isDir, err := s.list(dir)
 	if err != nil || !isDir || len(names) > 0 && !slices.Contains(names, marker) {
 		return err
@@ -169,8 +169,8 @@ func (s *swap) removeMarked(dir, marker string) error {
 	return nil
 }
 
-func (s *swap) removeOwned(dir, marker string) error {
-	owned, foreign, err := s.owned(dir)
+func (s *dirSwap) removeOwned(dir, marker string) error {
+	owned, foreign, err := s.classifyEntries(dir)
 	if err != nil {
 		return err
 	}
@@ -189,10 +189,10 @@ func (s *swap) removeOwned(dir, marker string) error {
 }
 
 // classifyEntries is like datadir.Owned, but also treats the files written by a restore as owned.
-func (s *swap) owned(dir string) (owned, foreign []string, err error) {
-	owned, others, err := datadir.Owned(s.fs, dir)
+func (s *dirSwap) classifyEntries(dir string) (owned, foreign []string, err error) {
+	owned, others, err := datadir.ClassifyEntries(s.fs, dir)
 	for _, name := range others {
-		if name == sealFile || name == sealFile+".new" || name == workMarker || strings.HasPrefix(name, replacedPrefix) {
+		if name == restoreRecordFile || name == restoreRecordFile+".new" || name == workMarker || strings.HasPrefix(name, replacedPrefix) {
 			owned = append(owned, name)
 		} else {
 			foreign = append(foreign, name)
@@ -202,7 +202,7 @@ func (s *swap) owned(dir string) (owned, foreign []string, err error) {
 }
 
 // removeAllExcept durably deletes everything in dir except the marker.
-func (s *swap) clear(dir, marker string) error {
+func (s *dirSwap) removeAllExcept(dir, marker string) error {
 	names, err := s.fs.List(dir)
 	if err != nil {
 		return err

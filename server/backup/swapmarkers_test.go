@@ -17,7 +17,7 @@ func mustRename(t *testing.T, from, to string) {
 	}
 }
 
-func (k *kept) mustRestore() *Restored {
+func (k *swapFixture) mustRestore() *Result {
 	k.t.Helper()
 	done, err := k.restore(-1)
 	if err != nil {
@@ -28,13 +28,13 @@ func (k *kept) mustRestore() *Restored {
 
 // mustRestoreAsEarlierVersion restores like an older version: without a marker in the old data directory, and
 // without arguments in the restore record.
-func (k *kept) mustRestoreAsEarlierVersion() {
+func (k *swapFixture) mustRestoreAsEarlierVersion() {
 	k.t.Helper()
-	b, err := json.Marshal(seal{Once: "w1", Replaced: true, Restored: *k.mustRestore()})
+	b, err := json.Marshal(restoreRecord{Once: "w1", Replaced: true, Result: *k.mustRestore()})
 	if err != nil {
 		k.t.Fatal(err)
 	}
-	write(k.t, filepath.Join(k.dir, sealFile), b)
+	write(k.t, filepath.Join(k.dir, restoreRecordFile), b)
 	if err := os.Remove(filepath.Join(k.dir+".before-w1", replacedPrefix+"w1")); err != nil {
 		k.t.Fatal(err)
 	}
@@ -42,23 +42,23 @@ func (k *kept) mustRestoreAsEarlierVersion() {
 
 func TestRestoreKeepsItsSourceAndNeighbors(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
+	endpoint, _ := startMember(t, 5)
 	dest := t.TempDir()
 	m := take(t, endpoint, "b", dest, func(o *TakeOptions) { o.Codec.Compression = CompressionNone })
-	for once, suffix := range map[string]string{"": "", "w1": "-w1"} {
-		k := newKept(t, dest, once != "")
+	for restoreID, suffix := range map[string]string{"": "", "w1": "-w1"} {
+		k := newSwapFixture(t, dest, restoreID != "")
 		parent, source := filepath.Dir(k.dir), "data.snapshot"+suffix
-		intact := plant(t, parent, "data.new"+suffix+"/file", "data.keyspaces"+suffix, "data.old/file", "data.before/file")
-		write(t, filepath.Join(parent, source), read(t, filepath.Join(dest, m.snapshot().name)))
-		k.options.Name, k.options.From.URL, k.options.EtcdSnapshot, k.options.Once = source, parent, true, once
+		intact := createUserFiles(t, parent, "data.new"+suffix+"/file", "data.keyspaces"+suffix, "data.old/file", "data.before/file")
+		write(t, filepath.Join(parent, source), read(t, filepath.Join(dest, m.snapshotObject().name)))
+		k.options.Name, k.options.From.URL, k.options.EtcdSnapshot, k.options.Once = source, parent, true, restoreID
 		k.mustRestore()
-		if once != "" {
-			if _, err := Undo(k.dir, once); err != nil {
+		if restoreID != "" {
+			if _, err := Undo(k.dir, restoreID); err != nil {
 				t.Error(err)
 			}
 			wantFiles(t, "undo", k.dir, append([]string{lockFile}, oldFiles...)...)
 			k.mustRestore()
-			if err := finish(k.dir, once); err != nil {
+			if err := finish(k.dir, restoreID); err != nil {
 				t.Error(err)
 			}
 		}
@@ -70,30 +70,30 @@ func TestRestoreKeepsItsSourceAndNeighbors(t *testing.T) {
 // A user's file or directory occupies a path that the restore needs, either from the start or later on.
 func TestUnmarkedNeighborsAreKept(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
+	endpoint, _ := startMember(t, 5)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
 	for _, suffix := range []string{".metastore-restore", ".before", ".old", ".written", ".undone"} {
 		for _, file := range []string{"data" + suffix + "-w1", "data" + suffix + "-w1/file"} {
 			for _, finished := range []bool{false, true} {
-				k := newKept(t, dest, true)
+				k := newSwapFixture(t, dest, true)
 				if finished {
 					k.mustRestore()
 					if err := finish(k.dir, "w1"); err != nil {
 						t.Fatal(err)
 					}
 				}
-				intact := plant(t, filepath.Dir(k.dir), file)
+				intact := createUserFiles(t, filepath.Dir(k.dir), file)
 				if _, err := k.restore(-1); (err == nil) != finished {
 					t.Errorf("restore next to %s: %v", file, err)
 				}
 				intact("restore")
 				_ = finish(k.dir, "w1") // may fail
 				intact("finish")
-				told, _ := Undo(k.dir, "w1") // may fail
+				notice, _ := Undo(k.dir, "w1") // may fail
 				intact("undo")
-				if told != "" || k.isNew(k.dir) != finished || k.isOld(k.dir) == finished {
-					t.Errorf("next to %s, the data directory has changed; undo reports %q", file, told)
+				if notice != "" || k.isNew(k.dir) != finished || k.isOld(k.dir) == finished {
+					t.Errorf("next to %s, the data directory has changed; undo reports %q", file, notice)
 				}
 			}
 		}
@@ -102,10 +102,10 @@ func TestUnmarkedNeighborsAreKept(t *testing.T) {
 
 func TestFinishKeepsTargetOfSymlink(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
+	endpoint, _ := startMember(t, 5)
 	dest, target := t.TempDir(), t.TempDir()
 	take(t, endpoint, "b", dest, nil)
-	k, intact := newKept(t, dest, false), plant(t, target, "MARKER")
+	k, intact := newSwapFixture(t, dest, false), createUserFiles(t, target, "MARKER")
 	if err := os.Symlink(target, k.dir); err != nil {
 		t.Fatal(err)
 	}
@@ -119,14 +119,14 @@ func TestFinishKeepsTargetOfSymlink(t *testing.T) {
 
 func TestConcurrentRestoreIsRefused(t *testing.T) {
 	t.Parallel()
-	k := newKept(t, t.TempDir(), true)
+	k := newSwapFixture(t, t.TempDir(), true)
 	running := k.swap(-1)
 	lock, err := running.prepare()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = lock.Close() }() // the test is over
-	intact := plant(t, running.work, snapshotFile)
+	intact := createUserFiles(t, running.workDir, snapshotFile)
 	_, err = k.restore(-1)
 	wantReason(t, "a second restore", err, failure.Failed)
 	intact("a second restore")
@@ -134,7 +134,7 @@ func TestConcurrentRestoreIsRefused(t *testing.T) {
 
 func TestResumeAfterEarlierVersion(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
+	endpoint, _ := startMember(t, 5)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
 	type renames [][2]string
@@ -152,8 +152,8 @@ func TestResumeAfterEarlierVersion(t *testing.T) {
 		{"undo of 0.1.0 between its renames", renames{{"", ".undone-w1"}}, false, true},
 		{"undo before its deletion", renames{{"", ".undone-w1"}, {".before-w1", ""}}, true, true},
 	} {
-		interrupted := func() *kept {
-			k := newKept(t, dest, true)
+		interrupted := func() *swapFixture {
+			k := newSwapFixture(t, dest, true)
 			k.mustRestoreAsEarlierVersion()
 			for _, r := range c.renames {
 				mustRename(t, k.dir+r[0], k.dir+r[1])
@@ -180,15 +180,15 @@ func TestResumeAfterEarlierVersion(t *testing.T) {
 
 func TestOnceReplacesOnlyDataDirs(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
+	endpoint, _ := startMember(t, 5)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
 	for files, replaced := range map[string]bool{
 		"certs/ca.key": false, "log/syslog": false, "LOCK log/syslog www/index": false, "tmp/notes": false, "member/snap/db member/wal/0.wal": false,
 		"MARKER notes": true, "log/1 engine/1 notes": true, "LOCK log/1": true, "LOCK MARKER.new": true, "lost+found/1": true, "fixtures/peer/cert.pem": true,
 	} {
-		k := newKept(t, dest, false)
-		intact := plant(t, k.dir, strings.Fields(files)...)
+		k := newSwapFixture(t, dest, false)
+		intact := createUserFiles(t, k.dir, strings.Fields(files)...)
 		_, err := k.restore(-1)
 		if !replaced {
 			wantReason(t, files, err, failure.InvalidArgument)
@@ -198,7 +198,7 @@ func TestOnceReplacesOnlyDataDirs(t *testing.T) {
 			t.Errorf("%s is not replaced: %v", files, err)
 		}
 	}
-	k := newKept(t, dest, true)
+	k := newSwapFixture(t, dest, true)
 	take(t, endpoint, "b", k.dir, nil)
 	k.options.From.URL = k.dir
 	_, err := k.restore(-1)
@@ -207,22 +207,22 @@ func TestOnceReplacesOnlyDataDirs(t *testing.T) {
 
 func TestUndoAndFinishKeepUserFiles(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
+	endpoint, _ := startMember(t, 5)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
-	for suffix, command := range map[string]func(dir, once string) (string, error){".old-w1": Finish, ".undone-w1": Undo} {
-		k := newKept(t, dest, true)
-		k.options.Member.AsEtcd = true
+	for suffix, command := range map[string]func(dir, restoreID string) (string, error){".old-w1": Finish, ".undone-w1": Undo} {
+		k := newSwapFixture(t, dest, true)
+		k.options.Member.EtcdSettingsOnly = true
 		files := []string{"my.db", "tmp/my.db"}
-		plant(t, k.dir, append(files, "tmp/snapshot-1.db")...)
+		createUserFiles(t, k.dir, append(files, "tmp/snapshot-1.db")...)
 		k.mustRestore()
-		plant(t, k.dir, files...)
+		createUserFiles(t, k.dir, files...)
 		for range 2 {
-			if told, err := command(k.dir, "w1"); err != nil || !strings.Contains(told, k.dir+suffix) {
-				t.Errorf("%s: %q, %v", suffix, told, err)
+			if notice, err := command(k.dir, "w1"); err != nil || !strings.Contains(notice, k.dir+suffix) {
+				t.Errorf("%s: %q, %v", suffix, notice, err)
 			}
 		}
-		if left := names(t, k.dir+suffix); len(left) != 3 { // including the marker
+		if left := listDir(t, k.dir+suffix); len(left) != 3 { // including the marker
 			t.Errorf("%s holds %v", suffix, left)
 		}
 		read(t, filepath.Join(k.dir+suffix, "my.db"))

@@ -29,7 +29,7 @@ type TakeOptions struct {
 	Verify string
 	// Scratch is the directory for temporary files. It defaults to the system's temporary directory. A
 	// restore test needs twice the snapshot size there. The backup itself needs the snapshot size only if the
-	// member does not send snapshotHeader, which is the case for etcd.
+	// member does not send snapshotHeaderBytes, which is the case for etcd.
 	Scratch string
 	// ClusterID, if not empty, is the hexadecimal ID that the cluster must have.
 	ClusterID string
@@ -38,36 +38,36 @@ type TakeOptions struct {
 
 // maxCompactionRetries limits how often a snapshot is retaken because a compaction happened before the member
 // returned the hash. After that, the backup is stored without a hash.
-const maxCompacted = 2
+const maxCompactionRetries = 2
 
 // Take takes a backup. If a backup with the same name exists, Take fails with AlreadyExists. It then also
 // returns that backup's manifest, unless the backup belongs to a cluster other than ClusterID.
 func Take(ctx context.Context, o TakeOptions) (*Manifest, error) {
-	t, err := newTaker(o)
+	t, err := newBackupWriter(o)
 	if err != nil {
 		return nil, err
 	}
 	return t.run(ctx)
 }
 
-func (t *taker) run(ctx context.Context) (*Manifest, error) {
-	if err := t.to.Check(ctx, true); err != nil {
+func (t *backupWriter) run(ctx context.Context) (*Manifest, error) {
+	if err := t.dest.Check(ctx, true); err != nil {
 		return nil, err
 	}
-	if m, err := t.existing(ctx); err != nil {
+	if m, err := t.checkNotExists(ctx); err != nil {
 		return m, err
 	}
 	var err error
-	if t.scratch, err = newScratch(t.o.Scratch); err != nil {
+	if t.scratch, err = newScratchDir(t.opts.Scratch); err != nil {
 		return nil, err
 	}
-	defer t.scratch.close(t.o.Logger)
+	defer t.scratch.close(t.opts.Logger)
 	if err = t.take(ctx); err == nil {
-		return &t.m, nil
+		return &t.manifest, nil
 	}
-	if err = errors.Join(err, t.takeBack(ctx)); failure.ReasonOf(err) == failure.AlreadyExists {
-		if m, exists := t.existing(ctx); exists != nil { // another process completed this backup in the meantime
-			return m, exists
+	if err = errors.Join(err, t.cleanUp(ctx)); failure.ReasonOf(err) == failure.AlreadyExists {
+		if m, existsErr := t.checkNotExists(ctx); existsErr != nil { // another process completed this backup in the meantime
+			return m, existsErr
 		}
 	}
 	return nil, err
@@ -76,84 +76,84 @@ func (t *taker) run(ctx context.Context) (*Manifest, error) {
 // checkNotExists returns an error if a backup with this name already exists. Like Take, it then also returns
 // the manifest. If one of that backup's objects is missing or the destination does not respond, the reason is
 // not AlreadyExists, because a later attempt may find the backup complete.
-func (t *taker) existing(ctx context.Context) (*Manifest, error) {
-	m, err := readManifest(ctx, t.to, t.o.Name, "")
+func (t *backupWriter) checkNotExists(ctx context.Context) (*Manifest, error) {
+	m, err := readManifest(ctx, t.dest, t.opts.Name, "")
 	switch failure.ReasonOf(err) {
 	case failure.NotFound:
 		return nil, nil
 	case failure.NewerFormat, failure.Corrupt:
-		return nil, failure.Errorf(failure.AlreadyExists, "%q already exists in %s and is not a readable backup: %w", t.o.Name, t.to, err)
+		return nil, failure.Errorf(failure.AlreadyExists, "%q already exists in %s and is not a readable backup: %w", t.opts.Name, t.dest, err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	err = failure.Errorf(failure.AlreadyExists, "backup %q already exists in %s (cluster %s, created at %s)", t.o.Name, t.to, m.ClusterID, m.CreatedAt.Format(time.RFC3339))
-	if failure.CheckCluster(m.ClusterID, t.o.ClusterID) != nil {
+	err = failure.Errorf(failure.AlreadyExists, "backup %q already exists in %s (cluster %s, created at %s)", t.opts.Name, t.dest, m.ClusterID, m.CreatedAt.Format(time.RFC3339))
+	if failure.CheckCluster(m.ClusterID, t.opts.ClusterID) != nil {
 		return nil, err // omit the manifest, so that the caller does not mistake it for a backup of this cluster
 	}
-	if damaged := checkObjects(ctx, t.to, m); damaged != nil {
-		return nil, fmt.Errorf("backup %q already exists: %w", t.o.Name, damaged)
+	if checkErr := checkObjects(ctx, t.dest, m); checkErr != nil {
+		return nil, fmt.Errorf("backup %q already exists: %w", t.opts.Name, checkErr)
 	}
 	return m, err
 }
 
 // backupWriter holds the state of one call of Take.
-type taker struct {
-	o       TakeOptions
-	to      destination.Store
-	cluster *cluster
-	crypt   []age.Recipient
-	keys    []age.Identity
-	scratch *scratch
-	m       Manifest
+type backupWriter struct {
+	opts       TakeOptions
+	dest       destination.Store
+	selector   *memberSelector
+	recipients []age.Recipient
+	identities []age.Identity
+	scratch    *scratchDir
+	manifest   Manifest
 	// lockName is the object name of the name lock, or empty before the lock is acquired. lockContent is what
 	// this process writes to the lock. previousLockContent is what an earlier process wrote, or empty.
-	claimed, process, replaced string
+	lockName, lockContent, previousLockContent string
 	// published lists the objects without an attempt ID that this process may have made visible. receipts
 	// lists their receipts.
 	published, receipts []string
 	// uploadStarted is set once the destination may contain an incomplete backup.
-	stored bool
+	uploadStarted bool
 	// spoolFirst is set after a member failed during an upload, and for destinations whose uploads must not
 	// stall. See spoolIfNeeded.
-	copyFirst bool
+	spoolFirst bool
 	// requestsMayBeInFlight is set when a put or delete request from this or an earlier process may still
 	// reach the destination.
-	late bool
+	requestsMayBeInFlight bool
 	// commitUncertain is set when the manifest upload may have succeeded or may still arrive.
-	unanswered bool
+	commitUncertain bool
 }
 
-func newTaker(o TakeOptions) (*taker, error) {
+func newBackupWriter(o TakeOptions) (*backupWriter, error) {
 	if o.Verify != "" && o.Verify != VerifiedChecksum && o.Verify != VerifiedRestoreTest {
 		return nil, failure.Errorf(failure.InvalidArgument, "--verify=%s is not valid: expected checksum or restore-test", o.Verify)
 	}
 	if err := errors.Join(checkName(o.Name), checkClusterID(o.ClusterID), o.Members.validate(), o.Codec.validate()); err != nil {
 		return nil, err
 	}
-	t := &taker{o: o, m: Manifest{Name: o.Name, Compression: o.Codec.Compression}}
+	t := &backupWriter{opts: o, manifest: Manifest{Name: o.Name, Compression: o.Codec.Compression}}
 	var err error
-	if t.crypt, err = o.Codec.recipients(); err != nil {
+	if t.recipients, err = o.Codec.recipients(); err != nil {
 		return nil, err
 	}
-	if t.keys, err = o.Codec.identities(); err != nil {
+	if t.identities, err = o.Codec.identities(); err != nil {
 		return nil, err
 	}
-	if len(t.crypt) > 0 {
-		t.m.Encryption = EncryptionAge
-		if o.Verify == VerifiedRestoreTest && len(t.keys) == 0 {
+	if len(t.recipients) > 0 {
+		t.manifest.Encryption = EncryptionAge
+		if o.Verify == VerifiedRestoreTest && len(t.identities) == 0 {
 			return nil, failure.Errorf(failure.InvalidArgument, "--verify=restore-test requires --age-identity-file for an encrypted backup")
 		}
 	}
-	if t.to, err = o.To.Open(); err != nil {
+	if t.dest, err = o.To.Open(); err != nil {
 		return nil, err
 	}
-	t.copyFirst = destination.NeedsSteadyUpload(t.to)
-	t.cluster, err = newCluster(o.Members, o.Logger)
+	t.spoolFirst = destination.NeedsSteadyUpload(t.dest)
+	t.selector, err = newMemberSelector(o.Members, o.Logger)
 	return t, err
 }
 
-func (t *taker) take(ctx context.Context) error {
+func (t *backupWriter) take(ctx context.Context) error {
 	if err := t.takeSnapshot(ctx); err != nil {
 		return err
 	}
@@ -163,38 +163,38 @@ func (t *taker) take(ctx context.Context) error {
 	if err := t.verify(ctx); err != nil {
 		return err
 	}
-	if err := t.complete(ctx); err != nil {
+	if err := t.commit(ctx); err != nil {
 		return err
 	}
-	var left error
-	for _, name := range append(t.receipts, t.m.lastStep()) {
-		left = errors.Join(left, t.to.Delete(ctx, name))
+	var cleanupErr error
+	for _, name := range append(t.receipts, t.manifest.commitMarkerName()) {
+		cleanupErr = errors.Join(cleanupErr, t.dest.Delete(ctx, name))
 	}
-	if err := errors.Join(left, t.unclaim(ctx)); err != nil {
-		t.o.Logger.Warn("could not delete a marker file; the backup is not affected", "error", err)
+	if err := errors.Join(cleanupErr, t.releaseNameLock(ctx)); err != nil {
+		t.opts.Logger.Warn("could not delete a marker file; the backup is not affected", "error", err)
 	}
 	return nil
 }
 
 // takeSnapshot uploads a member's snapshot and fills in the manifest. If the member fails, it retries with
 // another member.
-func (t *taker) takeSnapshot(ctx context.Context) error {
-	for try, compacted := 1, 0; ; try++ {
-		s, err := t.cluster.next(ctx)
+func (t *backupWriter) takeSnapshot(ctx context.Context) error {
+	for attempt, compacted := 1, 0; ; attempt++ {
+		s, err := t.selector.selectForSnapshot(ctx)
 		if err != nil {
 			return err
 		}
-		err = t.takeFrom(ctx, s, compacted < maxCompacted)
+		err = t.takeFrom(ctx, s, compacted < maxCompactionRetries)
 		_ = s.client.Close() // a close error does not affect the result
 		if errors.Is(err, errCompacted) {
 			compacted++
-			t.o.Logger.Info("retaking the snapshot", "reason", err)
+			t.opts.Logger.Info("retaking the snapshot", "reason", err)
 			continue
 		}
 		if err == nil {
 			return nil
 		}
-		if err := t.lost(ctx, s, try, err); err != nil {
+		if err := t.handleMemberFailure(ctx, s, attempt, err); err != nil {
 			return err
 		}
 	}
@@ -202,7 +202,7 @@ func (t *taker) takeSnapshot(ctx context.Context) error {
 
 // handleMemberFailure returns the error that fails the backup, or nil if the caller should retry with another
 // member.
-func (t *taker) lost(ctx context.Context, s *source, try int, err error) error {
+func (t *backupWriter) handleMemberFailure(ctx context.Context, s *sourceMember, attempt int, err error) error {
 	var cause memberError
 	if ctx.Err() == nil && errors.As(err, &cause) {
 		err = cause.error
@@ -211,32 +211,32 @@ func (t *taker) lost(ctx context.Context, s *source, try int, err error) error {
 	if ctx.Err() != nil || errors.As(err, &final) {
 		return failure.WithReason(failure.Failed, err)
 	}
-	if reason := memberReason(err); reason == failure.AccessDenied || try == maxTries {
+	if reason := memberFailureReason(err); reason == failure.AccessDenied || attempt == maxSnapshotAttempts {
 		return failure.Errorf(reason, "take a snapshot from %s: %w", s.endpoint, err)
 	}
-	t.o.Logger.Warn("snapshot from member failed; retrying", "endpoint", s.endpoint, "error", err)
-	t.cluster.failed[s.endpoint] = true
-	t.copyFirst = t.copyFirst || t.stored
+	t.opts.Logger.Warn("snapshot from member failed; retrying", "endpoint", s.endpoint, "error", err)
+	t.selector.failed[s.endpoint] = true
+	t.spoolFirst = t.spoolFirst || t.uploadStarted
 	return nil
 }
 
 // takeFrom uploads one member's snapshot and fills in the manifest. A failure.Error means that retrying with
 // another member would not help. If needsHash is true, takeFrom returns errCompacted when the member can no
 // longer compute the snapshot's hash.
-func (t *taker) takeFrom(ctx context.Context, s *source, needsHash bool) (err error) {
+func (t *backupWriter) takeFrom(ctx context.Context, s *sourceMember, needsHash bool) (err error) {
 	if err := t.checkSource(s); err != nil {
 		return err
 	}
-	if t.claimed == "" { // lock before the member creates the snapshot, because the destination may be slow
-		t.m.ClusterID = s.clusterID()
-		if err := t.claim(ctx); err != nil {
+	if t.lockName == "" { // lock before the member creates the snapshot, because the destination may be slow
+		t.manifest.ClusterID = s.clusterID()
+		if err := t.acquireNameLock(ctx); err != nil {
 			return err
 		}
 	}
 	if err := s.catchUp(ctx); err != nil {
 		return err
 	}
-	t.o.Logger.Info("taking a snapshot", "endpoint", s.endpoint, "member", s.memberID(), "leader", s.rank() == 1)
+	t.opts.Logger.Info("taking a snapshot", "endpoint", s.endpoint, "member", s.memberID(), "leader", s.rank() == 1)
 	receiving, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	file := filepath.Join(t.scratch.dir, snapshotFile)
@@ -245,37 +245,37 @@ func (t *taker) takeFrom(ctx context.Context, s *source, needsHash bool) (err er
 		return err
 	}
 	defer func() { err = errors.Join(err, in.close()) }()
-	t.m.CreatedAt = time.Now().UTC().Truncate(time.Second)
-	t.m.MemberID, t.m.Version, t.m.EtcdVersion = s.memberID(), s.version, s.status.Version
-	t.m.Revision, t.m.CompactRevision = max(in.Revision, 1), max(in.Compaction.Scheduled, 0)
-	t.m.RaftIndex, t.m.RaftTerm = in.Index, in.Term
-	h := t.askHash(receiving, s, needsHash, stop)
-	if err = t.copyIfWanted(in, file); err == nil && in.file != nil {
+	t.manifest.CreatedAt = time.Now().UTC().Truncate(time.Second)
+	t.manifest.MemberID, t.manifest.Version, t.manifest.EtcdVersion = s.memberID(), s.version, s.status.Version
+	t.manifest.Revision, t.manifest.CompactRevision = max(in.Revision, 1), max(in.Compaction.Scheduled, 0)
+	t.manifest.RaftIndex, t.manifest.RaftTerm = in.Index, in.Term
+	h := t.requestHash(receiving, s, needsHash, stop)
+	if err = t.spoolIfNeeded(in, file); err == nil && in.spoolFile != nil {
 		err = h.wait() // wait now: a hash failure could not abort an upload from the spool file
 	}
 	var o object
 	if err == nil {
-		o, err = t.store(ctx, snapshotFile, &guardedReader{in, h.wait}, in.sizeBytes, func() { stop(nil) })
+		o, err = t.upload(ctx, snapshotFile, &guardedReader{in, h.wait}, in.sizeBytes, func() { stop(nil) })
 	}
 	stop(nil)
 	_ = h.wait() // an error was already reported above
-	t.m.Hash, t.m.Keys = h.hash, h.keys
-	t.m.SnapshotBytes, t.m.SnapshotSHA256, t.m.StoredBytes, t.m.StoredSHA256 = o.bytes, o.sha256, o.storedBytes, o.storedSHA256
+	t.manifest.Hash, t.manifest.Keys = h.hash, h.keys
+	t.manifest.SnapshotBytes, t.manifest.SnapshotSHA256, t.manifest.StoredBytes, t.manifest.StoredSHA256 = o.bytes, o.sha256, o.storedBytes, o.storedSHA256
 	return err
 }
 
 // spoolIfNeeded copies the snapshot to a local file if spoolFirst is set, which lets the member release its
 // read view sooner. It does nothing if there is not enough free space for the file.
-func (t *taker) copyIfWanted(in *incoming, file string) error {
-	if !t.copyFirst || in.file != nil || checkFree(t.scratch.dir, in.sizeBytes) != nil {
+func (t *backupWriter) spoolIfNeeded(in *snapshotStream, file string) error {
+	if !t.spoolFirst || in.spoolFile != nil || checkFreeSpace(t.scratch.dir, in.sizeBytes) != nil {
 		return nil
 	}
-	return in.copyTo(file)
+	return in.spoolTo(file)
 }
 
 // hashResult is the hash and key count that a member computes for its snapshot. The fields are valid after
 // done is closed.
-type hashAnswer struct {
+type hashResult struct {
 	done chan struct{}
 	hash uint32
 	keys int64
@@ -284,13 +284,13 @@ type hashAnswer struct {
 
 // requestHash requests the hash concurrently with the snapshot, because the revision may be compacted by the
 // time the snapshot is finished. An error cancels the snapshot immediately.
-func (t *taker) askHash(ctx context.Context, s *source, needed bool, stop context.CancelCauseFunc) *hashAnswer {
-	h, rev, compactRev := &hashAnswer{done: make(chan struct{})}, t.m.Revision, t.m.CompactRevision
+func (t *backupWriter) requestHash(ctx context.Context, s *sourceMember, needed bool, stop context.CancelCauseFunc) *hashResult {
+	h, rev, compactRev := &hashResult{done: make(chan struct{})}, t.manifest.Revision, t.manifest.CompactRevision
 	go func() {
 		defer close(h.done)
-		h.hash, h.keys, h.err = s.describe(ctx, rev, compactRev)
+		h.hash, h.keys, h.err = s.hashAndCount(ctx, rev, compactRev)
 		if errors.Is(h.err, errCompacted) && !needed {
-			t.o.Logger.Warn("storing the backup without a hash", "reason", h.err)
+			t.opts.Logger.Warn("storing the backup without a hash", "reason", h.err)
 			h.err = nil
 		}
 		if h.err != nil {
@@ -301,7 +301,7 @@ func (t *taker) askHash(ctx context.Context, s *source, needed bool, stop contex
 }
 
 // wait blocks until the result is available, and returns a failure as a memberError.
-func (h *hashAnswer) wait() error {
+func (h *hashResult) wait() error {
 	<-h.done
 	if h.err != nil {
 		return memberError{h.err}
@@ -310,18 +310,18 @@ func (h *hashAnswer) wait() error {
 }
 
 // checkSource returns an error if the member belongs to a different cluster than the backup.
-func (t *taker) checkSource(s *source) error {
-	if t.claimed != "" && s.clusterID() != t.m.ClusterID {
-		return failure.Errorf(failure.WrongCluster, "%s belongs to cluster %s, but the other members belong to cluster %s", s.endpoint, s.clusterID(), t.m.ClusterID)
+func (t *backupWriter) checkSource(s *sourceMember) error {
+	if t.lockName != "" && s.clusterID() != t.manifest.ClusterID {
+		return failure.Errorf(failure.WrongCluster, "%s belongs to cluster %s, but the other members belong to cluster %s", s.endpoint, s.clusterID(), t.manifest.ClusterID)
 	}
-	if err := failure.CheckCluster(s.clusterID(), t.o.ClusterID); err != nil {
+	if err := failure.CheckCluster(s.clusterID(), t.opts.ClusterID); err != nil {
 		return fmt.Errorf("%s: %w", s.endpoint, err)
 	}
 	return nil
 }
 
 // inspectSnapshot returns the revision, compaction state, Raft index and term of a snapshot file.
-func inspect(file string, check etcdsnap.HashCheck) (c etcdsnap.Contents, err error) {
+func inspectSnapshot(file string, check etcdsnap.HashCheck) (c etcdsnap.Contents, err error) {
 	f, err := etcdsnap.Open(file, check)
 	if err != nil {
 		return c, err
@@ -332,41 +332,41 @@ func inspect(file string, check etcdsnap.HashCheck) (c etcdsnap.Contents, err er
 
 // upload compresses, encrypts and uploads the contents of r, which must not exceed maxBytes. It calls stop
 // when it has finished reading; stop must unblock any Read of r that is waiting for a member.
-func (t *taker) store(ctx context.Context, file string, r io.Reader, mostBytes int64, stop func()) (object, error) {
-	plain := newDigest(r)
-	code := encode(plain, t.o.Codec.Compression, t.crypt)
-	defer func() { _ = code.Close() }() // Put has consumed the pipe or failed
+func (t *backupWriter) upload(ctx context.Context, file string, r io.Reader, maxBytes int64, stop func()) (object, error) {
+	plain := newDigestReader(r)
+	encoded := encode(plain, t.opts.Codec.Compression, t.recipients)
+	defer func() { _ = encoded.Close() }() // Put has consumed the pipe or failed
 	defer stop()
-	stored := newDigest(code)
-	t.stored = true
-	name := t.m.objectName(file)
+	stored := newDigestReader(encoded)
+	t.uploadStarted = true
+	name := t.manifest.objectName(file)
 	beforeVisible := func() error {
-		if err := t.checkStored(ctx); err != nil {
+		if err := t.checkBeforePublish(ctx); err != nil {
 			return err
 		}
-		return t.storeReceipt(ctx, name, stored.hex())
+		return t.writeReceipt(ctx, name, stored.hex())
 	}
 	// Leave a margin for zstd and age, which add at most 0.1%.
-	if err := t.to.Put(ctx, name, &guardedReader{stored, beforeVisible}, mostBytes+mostBytes/100+codec.BufferBytes); err != nil {
+	if err := t.dest.Put(ctx, name, &guardedReader{stored, beforeVisible}, maxBytes+maxBytes/100+codec.BufferBytes); err != nil {
 		return object{}, err
 	}
-	t.o.Logger.Info("stored", "object", name, "bytes", stored.bytes)
+	t.opts.Logger.Info("stored", "object", name, "bytes", stored.bytes)
 	return object{name, plain.bytes, stored.bytes, plain.hex(), stored.hex()}, nil
 }
 
 // verify reads the uploaded backup back, if TakeOptions.Verify requests it.
-func (t *taker) verify(ctx context.Context) error {
-	if t.o.Verify == "" {
+func (t *backupWriter) verify(ctx context.Context) error {
+	if t.opts.Verify == "" {
 		return nil
 	}
-	v := verifier{from: t.to, m: &t.m, keys: t.keys, scratch: t.scratch, logger: t.o.Logger}
-	return v.verify(ctx, t.o.Verify)
+	v := verifier{from: t.dest, manifest: &t.manifest, identities: t.identities, scratch: t.scratch, logger: t.opts.Logger}
+	return v.verify(ctx, t.opts.Verify)
 }
 
 // scratchDir is a command's directory for temporary files.
-type scratch struct{ dir string }
+type scratchDir struct{ dir string }
 
-func newScratch(in string) (*scratch, error) {
+func newScratchDir(in string) (*scratchDir, error) {
 	if in == "" {
 		in = os.TempDir()
 	}
@@ -374,10 +374,10 @@ func newScratch(in string) (*scratch, error) {
 	if err != nil {
 		return nil, failure.LocalIO("create a temporary directory (use --scratch to choose the location)", err)
 	}
-	return &scratch{dir: dir}, nil
+	return &scratchDir{dir: dir}, nil
 }
 
-func (s *scratch) close(logger *slog.Logger) {
+func (s *scratchDir) close(logger *slog.Logger) {
 	if err := os.RemoveAll(s.dir); err != nil {
 		logger.Warn("failed to remove temporary files", "error", err)
 	}
@@ -385,7 +385,7 @@ func (s *scratch) close(logger *slog.Logger) {
 
 // checkFreeSpace returns a NoSpace error if the file system of dir has less than the given number of bytes
 // free.
-func checkFree(dir string, bytes int64) error {
+func checkFreeSpace(dir string, bytes int64) error {
 	v, err := disk.VolumeOf(dir)
 	if err != nil {
 		return failure.LocalIO("check free space in "+dir, err)

@@ -28,7 +28,7 @@ import (
 
 // multiTenantCluster is a cluster that requires client certificates. Only administrators can manage its
 // keyspaces.
-type landlord struct {
+type multiTenantCluster struct {
 	nodes     []*node.Node
 	endpoints []string
 	// owner and tenant are directories with the certificates of one CA each. The owner's CA signs members and
@@ -36,9 +36,9 @@ type landlord struct {
 	owner, tenant string
 }
 
-func startLandlord(t *testing.T, engine string, members int) *landlord {
+func startMultiTenantCluster(t *testing.T, engine string, members int) *multiTenantCluster {
 	t.Helper()
-	l := &landlord{owner: member.Certificates(t, "server", "root"), tenant: member.Certificates(t, "root", "writer")}
+	l := &multiTenantCluster{owner: member.Certificates(t, "server", "root"), tenant: member.Certificates(t, "root", "writer")}
 	var clients, peers, cluster []string
 	for i := range members {
 		clients, peers = append(clients, freeport.On("127.0.0.1")), append(peers, freeport.On("127.0.0.1"))
@@ -49,7 +49,7 @@ func startLandlord(t *testing.T, engine string, members int) *landlord {
 	var starting sync.WaitGroup // members must start concurrently to form a quorum
 	for i := range members {
 		c := config.Default()
-		c.Name, c.StorageEngine, c.DataDir, c.Logger = fmt.Sprint("m", i), engine, t.TempDir(), quiet
+		c.Name, c.StorageEngine, c.DataDir, c.Logger = fmt.Sprint("m", i), engine, t.TempDir(), discardLogger
 		c.ListenClientURLs = []url.URL{{Scheme: "https", Host: clients[i]}}
 		c.AdvertiseClientURLs = c.ListenClientURLs
 		c.ListenPeerURLs = []url.URL{{Scheme: "http", Host: peers[i]}}
@@ -91,20 +91,20 @@ func startLandlord(t *testing.T, engine string, members int) *landlord {
 }
 
 // asOwner returns the connection settings of an administrator.
-func (l *landlord) asOwner() Members { return l.access(l.endpoints, l.owner, "root") }
+func (l *multiTenantCluster) asOwner() Members { return l.access(l.endpoints, l.owner, "root") }
 
 // asTenant returns the connection settings for the tenant keyspace with the given certificate. The keyspace's
 // address resolves to the last member.
-func (l *landlord) asTenant(certificate string) Members {
+func (l *multiTenantCluster) asTenant(certificate string) Members {
 	m := l.access([]string{"https://tenant." + domain + ":2379"}, l.tenant, certificate)
 	address := strings.TrimPrefix(l.endpoints[len(l.endpoints)-1], "https://")
-	m.dial = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+	m.dialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "tcp", address)
 	})}
 	return m
 }
 
-func (l *landlord) access(endpoints []string, of, certificate string) Members {
+func (l *multiTenantCluster) access(endpoints []string, of, certificate string) Members {
 	m := Members{Endpoints: endpoints}
 	m.TLS.TrustedCAFile = filepath.Join(l.owner, "ca.pem")
 	m.TLS.CertFile, m.TLS.KeyFile = filepath.Join(of, certificate+".pem"), filepath.Join(of, certificate+".key")
@@ -117,7 +117,7 @@ func connect(t *testing.T, m Members) *clientv3.Client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	client, err := clientv3.New(clientv3.Config{Endpoints: m.Endpoints, TLS: c, DialOptions: m.dial, Logger: zap.NewNop()})
+	client, err := clientv3.New(clientv3.Config{Endpoints: m.Endpoints, TLS: c, DialOptions: m.dialOptions, Logger: zap.NewNop()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,7 +130,7 @@ func connect(t *testing.T, m Members) *clientv3.Client {
 func TestTenantBacksUpItsKeyspace(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
-		l := startLandlord(t, engine, 1)
+		l := startMultiTenantCluster(t, engine, 1)
 		if _, err := connect(t, l.asOwner()).Put(t.Context(), "of the owner", "a"); err != nil {
 			t.Fatal(err)
 		}
@@ -158,7 +158,7 @@ func TestTenantBacksUpItsKeyspace(t *testing.T) {
 			if _, err := Restore(t.Context(), o); err != nil {
 				t.Fatal(err)
 			}
-			if r := checked(t, o.Member.DataDir); r.Keys != b.Keys || r.Revision != b.Revision || r.Hash != b.Hash || len(r.Keyspaces) > 0 {
+			if r := checkDataDir(t, o.Member.DataDir); r.Keys != b.Keys || r.Revision != b.Revision || r.Hash != b.Hash || len(r.Keyspaces) > 0 {
 				t.Errorf("%s is restored as %+v", name, r)
 			}
 		}
@@ -166,7 +166,7 @@ func TestTenantBacksUpItsKeyspace(t *testing.T) {
 		o.Members = l.asTenant("writer")
 		_, err := Take(t.Context(), o)
 		wantReason(t, "a user without the role root", err, failure.AccessDenied)
-		if left := names(t, dest); !slices.Equal(left, []string{"by-certificate", "by-password"}) {
+		if left := listDir(t, dest); !slices.Equal(left, []string{"by-certificate", "by-password"}) {
 			t.Errorf("the destination has %v", left)
 		}
 	})
@@ -192,7 +192,7 @@ func addUsers(t *testing.T, c *clientv3.Client) {
 // surviving member, so the backup fails.
 func TestKeyspaceNeedsALeaderForItsBackup(t *testing.T) {
 	t.Parallel()
-	l := startLandlord(t, config.EngineMemory, 2)
+	l := startMultiTenantCluster(t, config.EngineMemory, 2)
 	if _, err := connect(t, l.asTenant("root")).Put(t.Context(), "k", "v"); err != nil {
 		t.Fatal(err)
 	}

@@ -20,11 +20,11 @@ import (
 // it.
 func TestUndoKeepsWhatWasWritten(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
+	endpoint, _ := startMember(t, 5)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
 	for _, damaged := range []bool{false, true} {
-		k := newKept(t, dest, true)
+		k := newSwapFixture(t, dest, true)
 		if _, err := k.restore(-1); err != nil {
 			t.Fatal(err)
 		}
@@ -41,18 +41,18 @@ func TestUndoKeepsWhatWasWritten(t *testing.T) {
 		}
 	}
 	for _, writes := range []bool{false, true} {
-		k := newKept(t, dest, true)
+		k := newSwapFixture(t, dest, true)
 		if _, err := k.restore(-1); err != nil {
 			t.Fatal(err)
 		}
-		run(t, k.options.Member, k.dir, writes)
+		runMember(t, k.options.Member, k.dir, writes)
 		for range 2 {
-			told, err := Undo(k.dir, "w1")
+			notice, err := Undo(k.dir, "w1")
 			if err != nil {
 				t.Fatal(err)
 			}
-			if told != "" != writes || writes && !strings.Contains(told, k.dir+".written-w1 (") {
-				t.Errorf("written to: %t, and undo says %q", writes, told)
+			if notice != "" != writes || writes && !strings.Contains(notice, k.dir+".written-w1 (") {
+				t.Errorf("written to: %t, and undo says %q", writes, notice)
 			}
 		}
 		if !k.isOld(k.dir) {
@@ -83,24 +83,24 @@ func TestUndoKeepsWhatWasWritten(t *testing.T) {
 // because a second undo could not distinguish the two restored directories.
 func TestUndoneRestoreWithoutDataDir(t *testing.T) {
 	t.Parallel()
-	endpoint, _ := serve(t, 5)
+	endpoint, _ := startMember(t, 5)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
-	refused := func(k *kept, way string) {
+	refused := func(k *swapFixture, way string) {
 		t.Helper()
 		_, err := k.restore(-1)
 		if wantReason(t, "the same restore again", err, failure.AlreadyExists); err == nil || !strings.Contains(err.Error(), way) {
 			t.Errorf("the error does not say %q: %v", way, err)
 		}
 	}
-	k := newKept(t, dest, false)
+	k := newSwapFixture(t, dest, false)
 	if _, err := k.restore(-1); err != nil {
 		t.Fatal(err)
 	}
-	run(t, k.options.Member, k.dir, true)
-	told, err := Undo(k.dir, "w1")
-	if err != nil || !strings.Contains(told, "delete the directory") {
-		t.Errorf("undo says %q: %v", told, err)
+	runMember(t, k.options.Member, k.dir, true)
+	notice, err := Undo(k.dir, "w1")
+	if err != nil || !strings.Contains(notice, "delete the directory") {
+		t.Errorf("undo says %q: %v", notice, err)
 	}
 	refused(k, "; use a different --once ID")
 	k.options.Once = "w2"
@@ -108,7 +108,7 @@ func TestUndoneRestoreWithoutDataDir(t *testing.T) {
 		t.Error(err)
 	}
 
-	k = newKept(t, dest, true)
+	k = newSwapFixture(t, dest, true)
 	if _, err := k.restore(-1); err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +123,7 @@ func TestUndoneRestoreWithoutDataDir(t *testing.T) {
 
 func TestUndoKeepsChangedRolesAndLeases(t *testing.T) {
 	t.Parallel()
-	endpoint, client := serve(t, 5)
+	endpoint, client := startMember(t, 5)
 	addRole := func(c *clientv3.Client, name string) error { _, err := c.RoleAdd(t.Context(), name); return err }
 	grant := func(c *clientv3.Client) error { _, err := c.Grant(t.Context(), 3600); return err }
 	if err := errors.Join(addRole(client, "old"), grant(client)); err != nil {
@@ -134,19 +134,19 @@ func TestUndoKeepsChangedRolesAndLeases(t *testing.T) {
 	for change, use := range map[string]func(*clientv3.Client) error{
 		"": func(*clientv3.Client) error { return nil }, "role": func(c *clientv3.Client) error { return addRole(c, "new") }, "lease": grant,
 	} {
-		k := newKept(t, dest, true)
+		k := newSwapFixture(t, dest, true)
 		k.mustRestore()
-		runWith(t, k.options.Member, k.dir, use)
-		if told, err := Undo(k.dir, "w1"); err != nil || (told != "") != (change != "") {
-			t.Errorf("after the change %q, undo says %q: %v", change, told, err)
+		runMemberWith(t, k.options.Member, k.dir, use)
+		if notice, err := Undo(k.dir, "w1"); err != nil || (notice != "") != (change != "") {
+			t.Errorf("after the change %q, undo says %q: %v", change, notice, err)
 		}
 	}
 }
 
 // runMember starts a member on a restored data directory, and optionally writes a key.
-func run(t *testing.T, c config.Config, dir string, write bool) {
+func runMember(t *testing.T, c config.Config, dir string, write bool) {
 	t.Helper()
-	runWith(t, c, dir, func(client *clientv3.Client) (err error) {
+	runMemberWith(t, c, dir, func(client *clientv3.Client) (err error) {
 		if write {
 			_, err = client.Put(t.Context(), "after", "the restore")
 		}
@@ -154,8 +154,8 @@ func run(t *testing.T, c config.Config, dir string, write bool) {
 	})
 }
 
-// runWith starts a member on a restored data directory, and stops it after use.
-func runWith(t *testing.T, c config.Config, dir string, use func(*clientv3.Client) error) {
+// runMemberWith starts a member on a restored data directory, and stops it after use.
+func runMemberWith(t *testing.T, c config.Config, dir string, use func(*clientv3.Client) error) {
 	t.Helper()
 	address := freeport.On("127.0.0.1")
 	c.DataDir = dir

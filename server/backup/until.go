@@ -19,7 +19,7 @@ import (
 )
 
 // checkTarget validates the recovery target and rejects conflicting options.
-func checkUntil(u pitr.Target, etcdSnapshot bool) error {
+func checkTarget(u pitr.Target, etcdSnapshot bool) error {
 	switch {
 	case u.Revision < 0:
 		return failure.Errorf(failure.InvalidArgument, "--until-revision=%d is not valid: expected at least 1", u.Revision)
@@ -34,7 +34,7 @@ func checkUntil(u pitr.Target, etcdSnapshot bool) error {
 }
 
 // checkTargetKeyspace rejects --keyspace without a recovery target, where it would have no effect.
-func checkKeyspaceOf(u pitr.Target, keyspace string) error {
+func checkTargetKeyspace(u pitr.Target, keyspace string) error {
 	if keyspace != "" && !u.IsSet() {
 		return failure.Errorf(failure.InvalidArgument, "--keyspace requires --until or --until-revision; to restore a single "+
 			"keyspace from a backup, use metastore backup load")
@@ -43,7 +43,7 @@ func checkKeyspaceOf(u pitr.Target, keyspace string) error {
 }
 
 // explainIfArchive replaces a NotFound error with a hint if a change archive with that name exists.
-func hintAtChanges(ctx context.Context, s destination.Store, name string, err error) error {
+func explainIfArchive(ctx context.Context, s destination.Store, name string, err error) error {
 	if failure.ReasonOf(err) != failure.NotFound {
 		return err
 	}
@@ -54,57 +54,57 @@ func hintAtChanges(ctx context.Context, s destination.Store, name string, err er
 }
 
 // replayedPoint is the contents of a recovery point, ready to be written as snapshot files.
-type replayed struct {
+type replayedPoint struct {
 	*pitr.Replay
 	// manifest describes the recovery point as if it were a backup.
 	manifest *Manifest
 }
 
 // replay replays a change archive up to the point that the query selects. The caller must close the result.
-func replay(ctx context.Context, a pitr.Archive, g pitr.Query, clusterID string, o changefeed.ContentsOptions, logger *slog.Logger) (*replayed, error) {
+func replay(ctx context.Context, a pitr.Archive, g pitr.Query, clusterID string, o changefeed.ContentsOptions, logger *slog.Logger) (*replayedPoint, error) {
 	contents, err := a.Replay(ctx, g, clusterID, o, logger)
 	if err != nil {
 		return nil, err
 	}
-	r := &replayed{Replay: contents, manifest: &Manifest{
+	r := &replayedPoint{Replay: contents, manifest: &Manifest{
 		Format: firstFormat, Name: a.Name, CreatedAt: contents.Time, ClusterID: strconv.FormatUint(contents.ClusterID, 16),
 		Compression: contents.Compression, Encryption: contents.Encryption,
 	}}
-	if err := r.describe(); err != nil {
+	if err := r.fillManifest(); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
 	return r, nil
 }
 
 // rowOverheadBytes is the approximate size of a row in a snapshot, excluding its key and value.
-const rowBytes = 48
+const rowOverheadBytes = 48
 
 // fillManifest sets the revision, key count and estimated sizes in the manifest.
-func (r *replayed) describe() error {
+func (r *replayedPoint) fillManifest() error {
 	m := r.manifest
 	for i, k := range r.Selected {
 		keys, bytes, err := r.Size(k.Position.Origin)
 		if err != nil {
 			return pitr.ContentsError(err)
 		}
-		if bytes += keys * rowBytes; i > 0 {
+		if bytes += keys * rowOverheadBytes; i > 0 {
 			m.Keyspaces.Count++
 			m.Keyspaces.ArchiveBytes += bytes
 			continue
 		}
 		m.Revision, m.Keys, m.SnapshotBytes = k.Position.Revision, keys, bytes
-		m.CompactRevision = (&etcdsnap.Parts{Revision: m.Revision}).CompactRevision()
+		m.CompactRevision = (&etcdsnap.KeyspaceData{Revision: m.Revision}).CompactRevision()
 	}
 	return nil
 }
 
 // writeSnapshots writes the first selected keyspace to file, and the others to files in dir.
-func (r *replayed) write(ctx context.Context, file, dir string) (others []keyspace, err error) {
-	if err := checkFree(filepath.Dir(file), r.manifest.restoreBytes()); err != nil {
+func (r *replayedPoint) writeSnapshots(ctx context.Context, file, dir string) (others []keyspaceEntry, err error) {
+	if err := checkFreeSpace(filepath.Dir(file), r.manifest.restoreSpaceBytes()); err != nil {
 		return nil, err
 	}
 	for i, k := range r.Selected {
-		parts, err := r.Parts(k.Position.Origin)
+		parts, err := r.Export(k.Position.Origin)
 		if err != nil {
 			return nil, pitr.ContentsError(err)
 		}
@@ -116,7 +116,7 @@ func (r *replayed) write(ctx context.Context, file, dir string) (others []keyspa
 			if err := os.MkdirAll(dir, 0o700); err != nil {
 				return nil, failure.LocalIO("create directory", err)
 			}
-			other := keyspaceOf(name, k.Position.Id, k.Description.GetSettings())
+			other := newKeyspaceEntry(name, k.Position.Id, k.Description.GetSettings())
 			other.Revision, other.CompactRevision, other.file = parts.Revision, parts.CompactRevision(), filepath.Join(dir, name+".db")
 			file, others = other.file, append(others, other)
 		}
@@ -133,7 +133,7 @@ const replayGCPercent = 50
 
 // extractPoint replays a change archive to a recovery point, and writes the same snapshot files that a backup
 // of that point would contain.
-func unpackPoint(ctx context.Context, a pitr.Archive, g pitr.Query, clusterID, file, dir string, logger *slog.Logger) (done *Restored, others []keyspace, err error) {
+func extractPoint(ctx context.Context, a pitr.Archive, g pitr.Query, clusterID, file, dir string, logger *slog.Logger) (done *Result, others []keyspaceEntry, err error) {
 	if old := debug.SetGCPercent(replayGCPercent); old != replayGCPercent { // if calls overlap, only the first restores the setting
 		defer debug.SetGCPercent(old)
 	}
@@ -144,6 +144,6 @@ func unpackPoint(ctx context.Context, a pitr.Archive, g pitr.Query, clusterID, f
 	if err != nil {
 		return nil, nil, err
 	}
-	others, err = r.write(ctx, file, dir)
-	return &Restored{Manifest: r.manifest, Until: new(r.Point)}, others, errors.Join(err, r.Close())
+	others, err = r.writeSnapshots(ctx, file, dir)
+	return &Result{Manifest: r.manifest, Point: new(r.Point)}, others, errors.Join(err, r.Close())
 }

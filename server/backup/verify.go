@@ -50,7 +50,7 @@ func Verify(ctx context.Context, o VerifyOptions) (*Manifest, error) {
 	}
 	v := verifier{logger: o.Logger}
 	var err error
-	if v.keys, err = o.Codec.identities(); err != nil {
+	if v.identities, err = o.Codec.identities(); err != nil {
 		return nil, err
 	}
 	if v.from, err = o.From.Open(); err != nil {
@@ -60,32 +60,32 @@ func Verify(ctx context.Context, o VerifyOptions) (*Manifest, error) {
 		return nil, err
 	}
 	if o.EtcdSnapshot {
-		return v.bare(ctx, o)
+		return v.verifyRawSnapshot(ctx, o)
 	}
-	if v.m, err = find(ctx, v.from, o.Name, o.ClusterID); err != nil {
+	if v.manifest, err = findManifest(ctx, v.from, o.Name, o.ClusterID); err != nil {
 		return nil, err
 	}
-	how := VerifiedChecksum
+	method := VerifiedChecksum
 	if o.RestoreTest {
-		how = VerifiedRestoreTest
-		if v.scratch, err = newScratch(o.Scratch); err != nil {
+		method = VerifiedRestoreTest
+		if v.scratch, err = newScratchDir(o.Scratch); err != nil {
 			return nil, err
 		}
 		defer v.scratch.close(o.Logger)
 	}
-	return v.m, v.verify(ctx, how)
+	return v.manifest, v.verify(ctx, method)
 }
 
 // verifyRawSnapshot verifies a snapshot file that has no manifest. The returned manifest has only the name,
 // the revision and the sizes.
-func (v *verifier) bare(ctx context.Context, o VerifyOptions) (*Manifest, error) {
+func (v *verifier) verifyRawSnapshot(ctx context.Context, o VerifyOptions) (*Manifest, error) {
 	if o.RestoreTest {
 		return nil, failure.Errorf(failure.InvalidArgument, "--restore-test cannot be used with --etcd-snapshot: a snapshot file "+
 			"has no manifest to compare against")
 	}
 	// Create the scratch directory lazily, because a local, uncompressed file does not need one.
-	scratchDir := sync.OnceValues(func() (_ string, err error) {
-		if v.scratch, err = newScratch(o.Scratch); err != nil {
+	ensureScratch := sync.OnceValues(func() (_ string, err error) {
+		if v.scratch, err = newScratchDir(o.Scratch); err != nil {
 			return "", err
 		}
 		return v.scratch.dir, nil
@@ -96,13 +96,13 @@ func (v *verifier) bare(ctx context.Context, o VerifyOptions) (*Manifest, error)
 		}
 	}()
 	if _, ok := v.from.LocalPath(o.Name); !ok {
-		if _, err := scratchDir(); err != nil {
+		if _, err := ensureScratch(); err != nil {
 			return nil, err
 		}
 	}
-	file, size, err := v.bareFile(ctx, o.Name)
+	file, size, err := v.fetchRawSnapshot(ctx, o.Name)
 	if err == nil {
-		file, err = decompress(ctx, file, scratchDir)
+		file, err = decompress(ctx, file, ensureScratch)
 	}
 	if err != nil {
 		return nil, err
@@ -111,16 +111,16 @@ func (v *verifier) bare(ctx context.Context, o VerifyOptions) (*Manifest, error)
 	if err != nil {
 		return nil, failure.SnapshotFile(err)
 	}
-	c, err := inspect(file, etcdsnap.HashIfPresent)
+	c, err := inspectSnapshot(file, etcdsnap.HashIfPresent)
 	if err != nil {
-		return nil, nameSource(failure.SnapshotFile(err), file, v.from, o.Name)
+		return nil, replaceTempPath(failure.SnapshotFile(err), file, v.from, o.Name)
 	}
 	return &Manifest{Name: o.Name, Revision: max(c.Revision, 1), SnapshotBytes: plain.Size(), StoredBytes: size, Verified: VerifiedChecksum}, nil
 }
 
 // fetchRawSnapshot returns the local path and the size of a raw snapshot file. A file in a bucket is first
 // downloaded to the scratch directory.
-func (v *verifier) bareFile(ctx context.Context, name string) (file string, size int64, err error) {
+func (v *verifier) fetchRawSnapshot(ctx context.Context, name string) (file string, size int64, err error) {
 	source, size, err := v.from.Open(ctx, name)
 	if err != nil {
 		return "", 0, err
@@ -130,42 +130,42 @@ func (v *verifier) bareFile(ctx context.Context, name string) (file string, size
 		return file, size, nil
 	}
 	file = filepath.Join(v.scratch.dir, snapshotFile)
-	return file, size, errors.Join(checkFree(v.scratch.dir, size), copyTo(ctx, source, file))
+	return file, size, errors.Join(checkFreeSpace(v.scratch.dir, size), downloadToFile(ctx, source, file))
 }
 
 // verifier verifies a backup at its destination.
 type verifier struct {
-	from    destination.Store
-	m       *Manifest
-	keys    []age.Identity
-	scratch *scratch
-	logger  *slog.Logger
+	from       destination.Store
+	manifest   *Manifest
+	identities []age.Identity
+	scratch    *scratchDir
+	logger     *slog.Logger
 }
 
-func (v *verifier) verify(ctx context.Context, how string) error {
+func (v *verifier) verify(ctx context.Context, method string) error {
 	var err error
-	if how == VerifiedRestoreTest {
+	if method == VerifiedRestoreTest {
 		err = v.restoreTest(ctx)
 	} else {
-		err = v.checksum(ctx)
+		err = v.verifyChecksums(ctx)
 	}
 	if err == nil {
-		v.m.Verified = how
+		v.manifest.Verified = method
 	}
 	return err
 }
 
 // verifyChecksums reads the backup and compares its checksums with the manifest. For an encrypted backup
 // without identities, it can only check the stored bytes.
-func (v *verifier) checksum(ctx context.Context) error {
-	m := *v.m
-	encrypted := m.Encryption != "" && len(v.keys) == 0
+func (v *verifier) verifyChecksums(ctx context.Context) error {
+	m := *v.manifest
+	encrypted := m.Encryption != "" && len(v.identities) == 0
 	for _, o := range m.objects() {
 		if encrypted {
 			m.Compression, m.Encryption = CompressionNone, ""
 			o.bytes, o.sha256 = o.storedBytes, o.storedSHA256
 		}
-		if err := unpack(ctx, v.from, &m, o, v.keys, io.Discard); err != nil {
+		if err := readObject(ctx, v.from, &m, o, v.identities, io.Discard); err != nil {
 			return err
 		}
 	}
@@ -175,24 +175,24 @@ func (v *verifier) checksum(ctx context.Context) error {
 // restoreTest restores the backup into the scratch directory, starts a temporary member on it, and compares
 // the member's contents with the manifest.
 func (v *verifier) restoreTest(ctx context.Context) error {
-	if err := checkKeys(v.m, v.keys); err != nil {
+	if err := checkIdentities(v.manifest, v.identities); err != nil {
 		return err
 	}
-	if err := checkFree(v.scratch.dir, v.m.restoreBytes()); err != nil {
+	if err := checkFreeSpace(v.scratch.dir, v.manifest.restoreSpaceBytes()); err != nil {
 		return err
 	}
 	file := filepath.Join(v.scratch.dir, snapshotFile)
-	if err := unpackTo(ctx, v.from, v.m, v.keys, file); err != nil {
+	if err := extractSnapshot(ctx, v.from, v.manifest, v.identities, file); err != nil {
 		return err
 	}
-	if err := checkContents(v.m, file); err != nil {
+	if err := checkContents(v.manifest, file); err != nil {
 		return err
 	}
-	others, err := unpackKeyspaces(ctx, v.from, v.m, v.keys, filepath.Join(v.scratch.dir, "keyspaces"))
+	others, err := extractKeyspaces(ctx, v.from, v.manifest, v.identities, filepath.Join(v.scratch.dir, "keyspaces"))
 	if err != nil {
 		return err
 	}
-	got, err := v.serve(ctx, file, others)
+	got, err := v.summarizeRestored(ctx, file, others)
 	if err != nil {
 		return err
 	}
@@ -200,8 +200,8 @@ func (v *verifier) restoreTest(ctx context.Context) error {
 }
 
 // summarizeRestored runs a temporary member on the snapshots and returns a summary of its contents.
-func (v *verifier) serve(ctx context.Context, file string, others []keyspace) (held, error) {
-	got, err := serveOnce(ctx, file, others, filepath.Join(v.scratch.dir, "data"), v.m.Revision, v.logger)
+func (v *verifier) summarizeRestored(ctx context.Context, file string, others []keyspaceEntry) (contentSummary, error) {
+	got, err := runTestMember(ctx, file, others, filepath.Join(v.scratch.dir, "data"), v.manifest.Revision, v.logger)
 	switch {
 	case err == nil:
 		return got, nil
@@ -215,12 +215,12 @@ func (v *verifier) serve(ctx context.Context, file string, others []keyspace) (h
 
 // compare returns an error if the restored contents differ from the manifest. If the manifest has no hash,
 // compare fills in the hash and key count of the restored member.
-func (v *verifier) compare(got held) error {
-	m := v.m
+func (v *verifier) compare(got contentSummary) error {
+	m := v.manifest
 	if m.Hash == 0 && m.Keys == 0 {
 		m.Hash, m.Keys = got.hash, got.keys
 	}
-	want := held{compactRevision: m.CompactRevision, keys: m.Keys, hash: m.Hash}
+	want := contentSummary{compactRevision: m.CompactRevision, keys: m.Keys, hash: m.Hash}
 	if got != want {
 		return failure.Errorf(failure.RestoreTestFailed, "restore test: the restored member has %s, but the manifest lists %s", got, want)
 	}
@@ -229,37 +229,37 @@ func (v *verifier) compare(got held) error {
 }
 
 // contentSummary summarizes the contents of a restored member at the backup's revision.
-type held struct {
+type contentSummary struct {
 	compactRevision, keys int64
 	hash                  uint32
 }
 
-func (h held) String() string {
+func (h contentSummary) String() string {
 	return fmt.Sprintf("%d keys, hash %d, compact revision %d", h.keys, h.hash, h.compactRevision)
 }
 
 // extractSnapshot decodes the default keyspace's snapshot of a backup into a new file.
-func unpackTo(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, name string) error {
+func extractSnapshot(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, name string) error {
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return failure.LocalIO("create file", err)
 	}
-	err = unpack(ctx, s, m, m.snapshot(), keys, f)
+	err = readObject(ctx, s, m, m.snapshotObject(), keys, f)
 	return errors.Join(err, f.Close())
 }
 
 // restoreSpaceBytes returns the disk space that a restore needs: the snapshot size once for the snapshot file
 // and once for the data directory, plus a margin.
-func restoreBytes(snapshotBytes int64) int64 { return 2*snapshotBytes + 64<<20 }
+func restoreSpaceBytes(snapshotBytes int64) int64 { return 2*snapshotBytes + 64<<20 }
 
-func (m *Manifest) restoreBytes() int64 {
-	return restoreBytes(m.SnapshotBytes + m.Keyspaces.ArchiveBytes)
+func (m *Manifest) restoreSpaceBytes() int64 {
+	return restoreSpaceBytes(m.SnapshotBytes + m.Keyspaces.ArchiveBytes)
 }
 
 // checkContents returns an error if the revision, compact revision, Raft index or term of an extracted
 // snapshot differs from the manifest.
 func checkContents(m *Manifest, file string) error {
-	c, err := inspect(file, etcdsnap.HashVerified)
+	c, err := inspectSnapshot(file, etcdsnap.HashVerified)
 	if err != nil {
 		return failure.SnapshotFile(err)
 	}

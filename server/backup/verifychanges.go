@@ -11,8 +11,8 @@ import (
 
 // VerifyArchive verifies a whole change archive, or only the part that a recovery target needs. It fails with
 // NotFound if no change archive has that name.
-func VerifyChanges(ctx context.Context, o VerifyOptions) (*Restored, error) {
-	if err := errors.Join(checkSourceName(o.Name), checkClusterID(o.ClusterID), checkUntil(o.Until, o.EtcdSnapshot)); err != nil {
+func VerifyArchive(ctx context.Context, o VerifyOptions) (*Result, error) {
+	if err := errors.Join(checkSourceName(o.Name), checkClusterID(o.ClusterID), checkTarget(o.Until, o.EtcdSnapshot)); err != nil {
 		return nil, err
 	}
 	a := pitr.Archive{Name: o.Name}
@@ -38,30 +38,30 @@ func VerifyChanges(ctx context.Context, o VerifyOptions) (*Restored, error) {
 			return nil, err
 		}
 		r.manifest.Verified = VerifiedChecksum
-		return &Restored{Manifest: r.manifest, Until: &r.Point}, r.Close()
+		return &Result{Manifest: r.manifest, Point: &r.Point}, r.Close()
 	}
-	spans, err := a.VerifyAll(ctx)
-	return &Restored{Spans: spans}, err
+	windows, err := a.VerifyAll(ctx)
+	return &Result{Windows: windows}, err
 }
 
 // restoreTestPoint restores a recovery point into the scratch directory, starts a temporary member on it, and
 // checks the key count.
-func restoreTestPoint(ctx context.Context, a pitr.Archive, o VerifyOptions) (*Restored, error) {
-	scratch, err := newScratch(o.Scratch)
+func restoreTestPoint(ctx context.Context, a pitr.Archive, o VerifyOptions) (*Result, error) {
+	scratch, err := newScratchDir(o.Scratch)
 	if err != nil {
 		return nil, err
 	}
 	defer scratch.close(o.Logger)
 	file := filepath.Join(scratch.dir, snapshotFile)
-	done, others, err := unpackPoint(ctx, a, pitr.NewQuery(o.Until, o.Keyspace, o.OnlyKeyspace), o.ClusterID, file, filepath.Join(scratch.dir, "keyspaces"), o.Logger)
+	done, others, err := extractPoint(ctx, a, pitr.NewQuery(o.Until, o.Keyspace, o.OnlyKeyspace), o.ClusterID, file, filepath.Join(scratch.dir, "keyspaces"), o.Logger)
 	if err != nil {
 		return nil, err
 	}
-	v := verifier{m: done.Manifest, scratch: scratch, logger: o.Logger}
-	got, err := v.serve(ctx, file, others)
+	v := verifier{manifest: done.Manifest, scratch: scratch, logger: o.Logger}
+	got, err := v.summarizeRestored(ctx, file, others)
 	if err != nil {
 		return nil, err
 	}
-	v.m.Hash, v.m.Verified = got.hash, VerifiedRestoreTest // the replay renumbers the rows, so there is no earlier hash to compare with
+	v.manifest.Hash, v.manifest.Verified = got.hash, VerifiedRestoreTest // the replay renumbers the rows, so there is no earlier hash to compare with
 	return done, v.compare(got)
 }

@@ -93,8 +93,8 @@ func measureAllocations(t *testing.T, engine string, each func(request string, c
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, r := range requestsThatAllocate(t, conn) {
-		each(r.name, allocationsOf(t, r.do))
+	for _, r := range allocationCases(t, conn) {
+		each(r.name, averageAllocations(t, r.do))
 	}
 	if err := conn.Close(); err != nil {
 		t.Error(err)
@@ -105,7 +105,7 @@ func measureAllocations(t *testing.T, engine string, each func(request string, c
 }
 
 // averageAllocations returns the average allocations per call in the best of several runs.
-func allocationsOf(t *testing.T, do func(i int) error) int {
+func averageAllocations(t *testing.T, do func(i int) error) int {
 	t.Helper()
 	const calls, runs = 50, 3
 	fewest := ^uint64(0)
@@ -123,12 +123,12 @@ func allocationsOf(t *testing.T, do func(i int) error) int {
 	return int(fewest)
 }
 
-type allocating struct {
+type allocationCase struct {
 	name string
 	do   func(i int) error
 }
 
-func requestsThatAllocate(t *testing.T, conn *grpc.ClientConn) []allocating {
+func allocationCases(t *testing.T, conn *grpc.ClientConn) []allocationCase {
 	ctx := t.Context()
 	kv := pb.NewKVClient(conn)
 	key := func(i int) []byte { return fmt.Appendf(nil, "key-%028d", i%1000) }
@@ -146,7 +146,7 @@ func requestsThatAllocate(t *testing.T, conn *grpc.ClientConn) []allocating {
 			return err
 		}
 	}
-	return []allocating{
+	return []allocationCase{
 		{"put", put},
 		{"get", ranged(&pb.RangeRequest{Key: key(7)}, 1)},
 		{"get serializable", ranged(&pb.RangeRequest{Key: key(7), Serializable: true}, 1)},

@@ -23,41 +23,41 @@ func (n *Node) recover(ctx context.Context, dialer peer.Dialer) error {
 	m := n.dir.Marker()
 	ready := m.Ready
 	if m.Restoring {
-		return exit.Errorf(exit.Corrupt, "a restore into the data directory %s was interrupted; run the restore again", n.c.DataDir)
-	} else if m.StrangerID != "" && !forces(n.c, m) {
-		return lostAlone(n.c, m)
+		return exit.Errorf(exit.Corrupt, "a restore into the data directory %s was interrupted; run the restore again", n.cfg.DataDir)
+	} else if m.UnknownPeerID != "" && !shouldForceNewCluster(n.cfg, m) {
+		return rebootstrappedError(n.cfg, m)
 	} else if !ready {
 		if err := n.firstStart(ctx, dialer); err != nil {
 			return err
 		}
 	} else {
-		if err := n.dir.Match(n.c); err != nil {
+		if err := n.dir.CheckConfig(n.cfg); err != nil {
 			return err
 		}
 		if err := n.storage.Open(); err != nil {
 			return err
 		}
 	}
-	if err := n.storage.MatchUp(); err != nil {
+	if err := n.storage.Recover(); err != nil {
 		return err
 	}
-	n.machine = n.storage.Home()
-	m = n.dir.Marker()                              // firstStart or storage.Recover may have changed the marker
-	if ready && (m.Starts == 0 || forces(n.c, m)) { // the first start after a restore, or a forced new cluster
+	n.machine = n.storage.FirstMachine()
+	m = n.dir.Marker()                                               // firstStart or storage.Recover may have changed the marker
+	if ready && (m.Starts == 0 || shouldForceNewCluster(n.cfg, m)) { // the first start after a restore, or a forced new cluster
 		m.SinceMillis = time.Now().UnixMilli()
 	}
-	if ready && forces(n.c, m) {
+	if ready && shouldForceNewCluster(n.cfg, m) {
 		if err := n.storage.ForceNewCluster(); err != nil {
 			return err
 		}
-		m.Forcing, m.Alone, m.StrangerID = false, false, ""
+		m.ForceInProgress, m.BootstrappedAlone, m.UnknownPeerID = false, false, ""
 	}
-	if word := n.c.ForceNewClusterOnce; word != "" && ready && m.Starts == 0 {
-		n.c.Logger.Warn("--force-new-cluster-once has no effect on the first start of a data directory; to force a new cluster from "+
-			"this member, restart it with a different value", "word", word)
+	if token := n.cfg.ForceNewClusterOnce; token != "" && ready && m.Starts == 0 {
+		n.cfg.Logger.Warn("--force-new-cluster-once has no effect on the first start of a data directory; to force a new cluster from "+
+			"this member, restart it with a different value", "word", token)
 	}
-	m.Forced = cmp.Or(n.c.ForceNewClusterOnce, m.Forced)
-	if err := n.defragmentOne(); err != nil {
+	m.ForceToken = cmp.Or(n.cfg.ForceNewClusterOnce, m.ForceToken)
+	if err := n.defragmentSingleGroup(); err != nil {
 		return err
 	}
 	if m.Epoch == 0 { // the directory is new, restored, or was written by an older version
@@ -69,31 +69,31 @@ func (n *Node) recover(ctx context.Context, dialer peer.Dialer) error {
 		}
 	}
 	m.Starts++
-	return n.dir.Write(m)
+	return n.dir.WriteMarker(m)
 }
 
 // firstStart writes the initial state. The marker's Ready flag is set last, so that an interrupted first
 // start is redone from scratch.
 func (n *Node) firstStart(ctx context.Context, dialer peer.Dialer) error {
 	d := n.dir
-	if d.Used() {
+	if d.HasMarker() {
 		if err := d.Clear(); err != nil {
 			return err
 		}
 	}
-	id, err := discovery.Identify(ctx, n.c, dialer)
+	id, err := discovery.Identify(ctx, n.cfg, dialer)
 	if err != nil {
 		return err
 	}
 	m := datadir.Marker{
-		Format: int(max(state.FirstLevel, id.Level)), Engine: n.c.StorageEngine, Token: n.c.Token(),
+		Format: int(max(state.FirstLevel, id.Level)), Engine: n.cfg.StorageEngine, Token: n.cfg.Token(),
 		ClusterID: strconv.FormatUint(id.ClusterID, 16), MemberID: strconv.FormatUint(id.MemberID, 16),
-		Alone: len(id.Members) == 1, SinceMillis: id.SinceMillis, InitialLevel: id.InitialLevel,
+		BootstrappedAlone: len(id.Members) == 1, SinceMillis: id.SinceMillis, InitialLevel: id.InitialLevel,
 	}
 	if id.Members != nil {
 		m.SinceMillis = time.Now().UnixMilli()
 	}
-	if err := d.Write(m); err != nil {
+	if err := d.WriteMarker(m); err != nil {
 		return err
 	}
 	if err := n.storage.Open(); err != nil {
@@ -101,16 +101,16 @@ func (n *Node) firstStart(ctx context.Context, dialer peer.Dialer) error {
 	}
 	if id.Members != nil {
 		// The marker's Ready flag is set once this member is admitted to Raft; see admitSelf.
-		n.newcomer = &id
+		n.newIdentity = &id
 		return n.storage.Bootstrap(id)
 	}
-	return n.dir.Change(n.storage.Begin)
+	return n.dir.UpdateMarker(n.storage.MarkReady)
 }
 
 // shouldForceNewCluster reports whether this start forces a new cluster. A first start only records the value
 // of ForceNewClusterOnce, because the configuration of a new or restored member may still contain it from an
 // earlier recovery.
-func forces(c *config.Config, m datadir.Marker) bool {
-	newWord := c.ForceNewClusterOnce != "" && c.ForceNewClusterOnce != m.Forced
-	return m.Forcing || c.ForceNewCluster || newWord && m.Starts > 0
+func shouldForceNewCluster(c *config.Config, m datadir.Marker) bool {
+	newToken := c.ForceNewClusterOnce != "" && c.ForceNewClusterOnce != m.ForceToken
+	return m.ForceInProgress || c.ForceNewCluster || newToken && m.Starts > 0
 }

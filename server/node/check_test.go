@@ -55,7 +55,7 @@ func checkDir(dir string) (found content, err error) {
 
 // The check reads all content of intact data directories without modifying them. The member was shut down
 // gracefully, was killed, or has received a snapshot.
-func TestCheckOfWholeDirs(t *testing.T) {
+func TestCheckAcceptsIntactDataDirs(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
 		for _, d := range storedDirs(t, engine) {
@@ -102,8 +102,8 @@ func wantCode(t *testing.T, dir string, o check.Options, code int, text string) 
 	t.Helper()
 	before := hashDir(t, dir)
 	_, err := check.Run(o)
-	var coded *exit.Error
-	if !errors.As(err, &coded) || coded.Code != code || !strings.Contains(err.Error(), text) {
+	var exitErr *exit.Error
+	if !errors.As(err, &exitErr) || exitErr.Code != code || !strings.Contains(err.Error(), text) {
 		t.Errorf("check: %v, want exit code %d and %q", err, code, text)
 	}
 	if hashDir(t, dir) != before {
@@ -111,7 +111,7 @@ func wantCode(t *testing.T, dir string, o check.Options, code int, text string) 
 	}
 }
 
-func TestCheckRefusesWhatIsNoDataDir(t *testing.T) {
+func TestCheckRejectsNonDataDirs(t *testing.T) {
 	dir := t.TempDir()
 	of := func(name string) check.Options { return check.Options{DataDir: filepath.Join(dir, name)} }
 	write := func(name, content string) {
@@ -128,9 +128,9 @@ func TestCheckRefusesWhatIsNoDataDir(t *testing.T) {
 	write("nonsense/MARKER", "nonsense\n")
 	wantCode(t, dir, of("missing"), exit.Usage, "missing")
 	wantCode(t, dir, of("file"), exit.Usage, "not a directory")
-	wantCode(t, dir, of("empty"), exit.Empty, "is empty")
-	wantCode(t, dir, of("etcd"), exit.Foreign, "metastore snapshot restore "+filepath.Join(dir, "etcd/member/snap/db"))
-	wantCode(t, dir, of("other"), exit.Foreign, "is not a MetaStore data directory")
+	wantCode(t, dir, of("empty"), exit.DataLost, "is empty")
+	wantCode(t, dir, of("etcd"), exit.WrongDataDir, "metastore snapshot restore "+filepath.Join(dir, "etcd/member/snap/db"))
+	wantCode(t, dir, of("other"), exit.WrongDataDir, "is not a MetaStore data directory")
 	wantCode(t, dir, of("nonsense"), exit.Corrupt, "MARKER")
 
 	for name, m := range map[string]datadir.Marker{
@@ -143,12 +143,12 @@ func TestCheckRefusesWhatIsNoDataDir(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := errors.Join(d.Write(m), d.Close()); err != nil {
+		if err := errors.Join(d.WriteMarker(m), d.Close()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	wantCode(t, dir, of("newer"), exit.Newer, "newer version")
-	wantCode(t, dir, of("engine"), exit.Newer, `"other"`)
+	wantCode(t, dir, of("newer"), exit.VersionTooOld, "newer version")
+	wantCode(t, dir, of("engine"), exit.VersionTooOld, `"other"`)
 	wantCode(t, dir, of("restoring"), exit.Corrupt, "run the restore again")
 	if r, err := check.Run(of("begun")); err != nil || r.Started || len(r.Notes) != 1 {
 		t.Errorf("a first start that was cut off: %+v, %v", r, err)
@@ -156,7 +156,7 @@ func TestCheckRefusesWhatIsNoDataDir(t *testing.T) {
 }
 
 // Corruption in both the WAL and the engine is reported in one run, with the file names.
-func TestCheckTellsAllDamage(t *testing.T) {
+func TestCheckReportsAllCorruption(t *testing.T) {
 	t.Parallel()
 	d := storedDirs(t, config.EngineMemory)[0]
 	dir := copyOf(t, d).DataDir
@@ -168,7 +168,7 @@ func TestCheckTellsAllDamage(t *testing.T) {
 }
 
 // An append torn by a power failure is reported, but not as corruption.
-func TestCheckNamesATornTail(t *testing.T) {
+func TestCheckReportsTornTail(t *testing.T) {
 	t.Parallel()
 	d := storedDirs(t, config.EngineMemory)[1]
 	dir := copyOf(t, d).DataDir
@@ -201,13 +201,13 @@ func TestCheckNamesATornTail(t *testing.T) {
 func TestCheckOfARunningMember(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
-	n, err := Start(t.Context(), loneConfig(config.EngineMemory, dir))
+	n, err := Start(t.Context(), singleMemberConfig(config.EngineMemory, dir))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = check.Run(check.Options{DataDir: dir})
-	var coded *exit.Error
-	if !errors.As(err, &coded) || coded.Code != exit.Locked || !strings.Contains(err.Error(), dir) {
+	var exitErr *exit.Error
+	if !errors.As(err, &exitErr) || exitErr.Code != exit.Locked || !strings.Contains(err.Error(), dir) {
 		t.Errorf("check of a dir in use: %v", err)
 	}
 	if err := n.Stop(t.Context()); err != nil {

@@ -17,7 +17,7 @@ func TestCheckCoversAllGroups(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
 		closed, killed := filepath.Join(t.TempDir(), "closed"), filepath.Join(t.TempDir(), "killed")
-		n := startReady(t, loneConfig(engine, closed))[0]
+		n := startReady(t, singleMemberConfig(engine, closed))[0]
 		addGroups(t, n, 3)
 		if err := os.CopyFS(killed, os.DirFS(closed)); err != nil {
 			t.Fatal(err)

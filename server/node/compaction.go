@@ -16,43 +16,43 @@ import (
 
 const (
 	// maxCompactionCheckInterval is the maximum time between two checks of all keyspaces.
-	longestLook = time.Minute
+	maxCompactionCheckInterval = time.Minute
 	// maxCompactionPeriod is the maximum time between two compactions, as in etcd. Each compaction scans all
 	// rows of the keyspace.
-	longestPeriod = time.Hour
+	maxCompactionPeriod = time.Hour
 )
 
 // runAutoCompaction compacts the keyspaces of all groups that this member leads. For the other groups it only
 // records revisions, in case it becomes their leader.
-func (n *Node) runCompaction(ctx context.Context) {
-	members, err := n.c.Compaction()
+func (n *Node) runAutoCompaction(ctx context.Context) {
+	memberPolicy, err := n.cfg.Compaction()
 	if err != nil { // unreachable: Start validated the configuration
 		return
 	}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	history := map[state.KeyspaceID]*revisions{}
+	history := map[state.KeyspaceID]*revisionHistory{}
 	for {
 		changed := n.groups.KeyspacesChanged()
-		seen := map[state.KeyspaceID]*revisions{}
-		now, wait := time.Now(), longestLook
+		seen := map[state.KeyspaceID]*revisionHistory{}
+		now, wait := time.Now(), maxCompactionCheckInterval
 		for _, k := range n.keyspaces() {
-			c := n.compactionOf(k, members)
-			if c.IsOff() {
+			c := n.compactionPolicy(k, memberPolicy)
+			if c.IsDisabled() {
 				continue
 			}
 			id := k.Keyspace().ID()
 			r := history[id]
 			if r == nil {
-				r = &revisions{next: now.Add(c.Interval())}
+				r = &revisionHistory{nextCheck: now.Add(c.Interval())}
 			}
 			// Handle a keyspace slightly early if it is almost due, so that the loop wakes up less often with
 			// thousands of keyspaces.
-			if seen[id] = r; now.Add(c.Interval() / 10).After(r.next) {
+			if seen[id] = r; now.Add(c.Interval() / 10).After(r.nextCheck) {
 				n.compactIfDue(ctx, k, c, r)
-				r.next = now.Add(c.Interval())
+				r.nextCheck = now.Add(c.Interval())
 			}
-			wait = min(wait, r.next.Sub(now))
+			wait = min(wait, r.nextCheck.Sub(now))
 		}
 		history = seen // drops deleted keyspaces
 		timer.Reset(wait)
@@ -69,23 +69,23 @@ func (n *Node) runCompaction(ctx context.Context) {
 
 // compactionPolicy returns how much history a keyspace retains. Older feature levels support only the
 // member-wide setting.
-func (n *Node) compactionOf(k keyspace, members config.Compaction) config.Compaction {
+func (n *Node) compactionPolicy(k keyspace, memberPolicy config.Compaction) config.Compaction {
 	if k.Keyspace().ID() == state.DefaultKeyspace || n.host.Machine().Level() < state.HostingLevel {
-		return members
+		return memberPolicy
 	}
-	return members.ForKeyspace(k.Info().Settings.HistorySeconds)
+	return memberPolicy.ForKeyspace(k.Info().Settings.HistorySeconds)
 }
 
 // compactIfDue compacts a keyspace up to the revision that its retention policy allows.
-func (n *Node) compactIfDue(ctx context.Context, k keyspace, c config.Compaction, r *revisions) {
+func (n *Node) compactIfDue(ctx context.Context, k keyspace, c config.Compaction, r *revisionHistory) {
 	now, rev := time.Now(), k.Keyspace().KV().Rev()
 	target := rev - c.Revisions
 	if c.Revisions == 0 {
-		target = r.before(now, rev, c.Period)
+		target = r.recordAndLookBack(now, rev, c.Period)
 	}
-	if target > 0 && now.Sub(r.compacted) >= min(c.Period, longestPeriod) && k.Status().IsLeader() {
+	if target > 0 && now.Sub(r.lastCompaction) >= min(c.Period, maxCompactionPeriod) && k.Status().IsLeader() {
 		if n.compact(ctx, k, target) {
-			r.compacted = now
+			r.lastCompaction = now
 		}
 	}
 }
@@ -97,43 +97,43 @@ func (n *Node) compact(ctx context.Context, k keyspace, rev int64) bool {
 	}
 	body, err := proto.Marshal(&pb.CompactionRequest{Revision: rev})
 	if err != nil {
-		n.c.Logger.Error("auto compaction failed", "error", err)
+		n.cfg.Logger.Error("auto compaction failed", "error", err)
 		return false
 	}
 	r, _, err := k.Propose(ctx, state.Command{Kind: state.KindCompact, Body: body})
 	if err = errors.Join(err, r.Err); err != nil && !errors.Is(err, mvcc.ErrCompacted) {
-		n.c.Logger.Warn("auto compaction failed; will retry", "keyspace", k.Keyspace().Info().Name, "revision", rev, "error", err)
+		n.cfg.Logger.Warn("auto compaction failed; will retry", "keyspace", k.Keyspace().Info().Name, "revision", rev, "error", err)
 		return false
 	}
 	level := slog.LevelDebug // there may be thousands of keyspaces
 	if k.Keyspace().ID() == state.DefaultKeyspace {
 		level = slog.LevelInfo
 	}
-	n.c.Logger.Log(ctx, level, "auto compaction done", "keyspace", k.Keyspace().Info().Name, "revision", rev)
+	n.cfg.Logger.Log(ctx, level, "auto compaction done", "keyspace", k.Keyspace().Info().Name, "revision", rev)
 	return true
 }
 
 // revisionHistory records the current revision of a keyspace over time.
-type revisions struct {
+type revisionHistory struct {
 	// nextCheck is the time of the next check, and lastCompaction is when this member last compacted.
-	next, compacted time.Time
-	at              []time.Time
-	revs            []int64
+	nextCheck, lastCompaction time.Time
+	times                     []time.Time
+	revs                      []int64
 }
 
 // recordAndLookBack records the current revision and returns the revision that was current one period ago, or
 // 0 if the history is still too short.
-func (r *revisions) before(now time.Time, rev int64, period time.Duration) int64 {
+func (r *revisionHistory) recordAndLookBack(now time.Time, rev int64, period time.Duration) int64 {
 	if n := len(r.revs); n == 0 || r.revs[n-1] != rev {
-		r.at, r.revs = append(r.at, now), append(r.revs, rev)
+		r.times, r.revs = append(r.times, now), append(r.revs, rev)
 	}
 	var target int64
 	keep := 0
-	for i, t := range r.at {
+	for i, t := range r.times {
 		if now.Sub(t) >= period {
 			target, keep = r.revs[i], i
 		}
 	}
-	r.at, r.revs = r.at[keep:], r.revs[keep:]
+	r.times, r.revs = r.times[keep:], r.revs[keep:]
 	return target
 }

@@ -36,10 +36,10 @@ func contentAt(k *state.Keyspace, rev int64) (c Content, err error) {
 	if c.Hash, c.CompactRevision, _, err = kv.HashKV(rev); err != nil {
 		return c, fmt.Errorf("hash revision %d: %w", rev, err)
 	}
-	found, err := kv.Range([]byte{0}, []byte{0}, mvcc.RangeOptions{Rev: rev, CountOnly: true})
+	result, err := kv.Range([]byte{0}, []byte{0}, mvcc.RangeOptions{Rev: rev, CountOnly: true})
 	if err != nil {
 		return c, fmt.Errorf("count the keys of revision %d: %w", rev, err)
 	}
-	c.Keys = found.Count
+	c.Keys = result.Count
 	return c, nil
 }

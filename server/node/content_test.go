@@ -33,7 +33,7 @@ import (
 const group = 1
 
 // builtEngines returns the storage engines in this build.
-func damageEngines() []string {
+func builtEngines() []string {
 	if rocksdb.Built {
 		return []string{config.EngineMemory, config.EngineRocksDB}
 	}
@@ -64,7 +64,7 @@ func contentOf(m *state.Machine) (content, error) {
 		c.add("pair %s", text(pair))
 	}
 	for from := max(kv.CompactRev(), 1); from <= kv.Rev(); {
-		from, err = kv.History(from, kv.Rev(), 64<<10, mvcc.AnySize, mvcc.Wanted{Prev: mvcc.EveryKey}, func(rev int64, events []*mvccpb.Event) error {
+		from, err = kv.History(from, kv.Rev(), 64<<10, mvcc.AnySize, mvcc.HistoryFilter{Prev: mvcc.EveryKey}, func(rev int64, events []*mvccpb.Event) error {
 			for _, e := range events {
 				c.add("event %d: %s %s, was %s", rev, e.Type, text(e.Kv), text(e.PrevKv))
 			}
@@ -126,14 +126,14 @@ type storedDir struct {
 	name, engine, dir string
 	truth             content
 	// files holds the file regions of each class.
-	files map[string][]part
+	files map[string][]fileRegion
 }
 
 // config returns the configuration of the member that owns the directory.
-func (d *storedDir) config(dir string) config.Config { return loneConfig(d.engine, dir) }
+func (d *storedDir) config(dir string) config.Config { return singleMemberConfig(d.engine, dir) }
 
 // singleMemberConfig returns the configuration of a single-member cluster, with ports chosen at each start.
-func loneConfig(engine, dir string) config.Config {
+func singleMemberConfig(engine, dir string) config.Config {
 	c := baseConfig()
 	c.StorageEngine, c.DataDir = engine, dir
 	local := []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
@@ -181,7 +181,7 @@ func storedDirs(t *testing.T, engine string) []*storedDir {
 	t.Helper()
 	base := t.TempDir()
 	live := filepath.Join(base, "closed")
-	n, err := Start(t.Context(), loneConfig(engine, live))
+	n, err := Start(t.Context(), singleMemberConfig(engine, live))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -199,10 +199,10 @@ func storedDirs(t *testing.T, engine string) []*storedDir {
 	if err := os.CopyFS(received, os.DirFS(live)); err != nil {
 		t.Fatal(err)
 	}
-	receiveSnapshot(t, loneConfig(engine, received))
+	receiveSnapshot(t, singleMemberConfig(engine, received))
 	var dirs []*storedDir
 	for _, dir := range []string{live, killed, received} {
-		d := &storedDir{name: engine + ", " + filepath.Base(dir), engine: engine, dir: dir, truth: truth, files: map[string][]part{}}
+		d := &storedDir{name: engine + ", " + filepath.Base(dir), engine: engine, dir: dir, truth: truth, files: map[string][]fileRegion{}}
 		d.list(t)
 		found, err := readDir(copyOf(t, d))
 		if err != nil {
@@ -239,11 +239,11 @@ func (d *storedDir) list(t *testing.T) {
 		used := len(b)
 		if strings.HasPrefix(name, "log/") {
 			used = len(strings.TrimRight(string(b), "\x00"))
-			d.files["log, unused room"] = append(d.files["log, unused room"], part{name, int64(used), int64(len(b))})
+			d.files["log, unused room"] = append(d.files["log, unused room"], fileRegion{name, int64(used), int64(len(b))})
 		}
 		for _, c := range classes {
 			if c.is(name) {
-				d.files[c.name] = append(d.files[c.name], part{name, 0, int64(used)})
+				d.files[c.name] = append(d.files[c.name], fileRegion{name, 0, int64(used)})
 				return nil
 			}
 		}
@@ -266,10 +266,10 @@ func receiveSnapshot(t *testing.T, c config.Config) {
 	}
 	dir, err := datadir.Open(disk.OS(), c.DataDir)
 	check(err)
-	s := storage.New(dir, storage.Options{Config: &c, Shares: sizing.New(&c), Metrics: metrics.New()})
+	s := storage.New(dir, storage.Options{Config: &c, Budgets: sizing.New(&c), Metrics: metrics.New()})
 	check(s.Open())
-	check(replica.Recover(s.Log, s.Home()))
-	snap, err := s.Home().Snapshot()
+	check(replica.Recover(s.Log, s.FirstMachine()))
+	snap, err := s.FirstMachine().Snapshot()
 	check(err)
 	stream, err := os.Create(filepath.Join(t.TempDir(), "stream"))
 	check(err)
@@ -280,7 +280,7 @@ func receiveSnapshot(t *testing.T, c config.Config) {
 	check(err)
 	_, _, err = replica.ReadSnapshot(stream, group, imp.Engine)
 	check(errors.Join(err, snap.Close(), stream.Close()))
-	check(imp.Adopt())
+	check(imp.Activate())
 	check(errors.Join(s.Close(), imp.Engine.Close()))
 	check(s.First.Engines.RemoveReplaced())
 }

@@ -68,7 +68,7 @@ func TestCopyThatDoesNotFitIsAborted(t *testing.T) {
 				until(t, "the aborted copy is removed", func() bool { return n.host.Machine().Size().UsedBytes < 3<<20 })
 			}
 			putIn(t, n, "large", "k", "v")
-			if alarm, deleted := n.host.Machine().HasAlarm(pb.AlarmType_NOSPACE), len(n.groups.Retired()); alarm || deleted != c.deleted {
+			if alarm, deleted := n.host.Machine().HasAlarm(pb.AlarmType_NOSPACE), len(n.groups.SoftDeleted()); alarm || deleted != c.deleted {
 				t.Errorf("NOSPACE: %t; %d deleted keyspaces are recoverable", alarm, deleted)
 			}
 		})
@@ -119,12 +119,12 @@ func TestFullMemberAbortsCopies(t *testing.T) {
 	n := startWithLargeKeyspace(t, 100)
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "other"})
 	defer n.groups.BeginImport("copy")()
-	if _, err := n.groups.Create(t.Context(), auth.Identity{}, state.KeyspaceInfo{Name: "copy", Filling: true}); err != nil {
+	if _, err := n.groups.Create(t.Context(), auth.Identity{}, state.KeyspaceInfo{Name: "copy", Importing: true}); err != nil {
 		t.Fatal(err)
 	}
 	putIn(t, n, "large", "k", strings.Repeat("x", 400<<10)) // 88% of the quota
 	until(t, "the copy is aborted", func() bool { return n.groups.Find("copy") == nil })
-	if len(n.groups.Retired()) != 1 {
+	if len(n.groups.SoftDeleted()) != 1 {
 		t.Error("the deleted keyspace was purged")
 	}
 }

@@ -9,23 +9,23 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-func (n *Node) corruptionCheck(k keyspace, silent corruption.Silent) *corruption.Check {
+func (n *Node) newCorruptionCheck(k keyspace, unresponsive corruption.UnresponsivePeers) *corruption.Check {
 	return corruption.New(corruption.Options{
-		Self: n.host.Status().ID, View: k, Peers: n.peers, Silent: silent, RequestTimeout: n.c.RequestTimeout(), Logger: n.logOf(k),
+		Self: n.host.Status().ID, View: k, Peers: n.peers, Unresponsive: unresponsive, RequestTimeout: n.cfg.RequestTimeout(), Logger: n.keyspaceLogger(k),
 	})
 }
 
 // needsInitialCorruptCheck reports whether this member must compare its data with its peers before it serves
 // requests.
-func (n *Node) checksInitially() bool {
+func (n *Node) needsInitialCorruptCheck() bool {
 	index, _ := n.machine.Applied()
-	return index > 0 && n.dir.Marker().Starts > 1 && n.c.Features.Enabled(config.InitialCorruptCheck)
+	return index > 0 && n.dir.Marker().Starts > 1 && n.cfg.Features.Enabled(config.InitialCorruptCheck)
 }
 
 // runInitialCorruptCheck compares this member's data with its peers before it joins Raft, if the feature gate
 // is enabled and the member has data. It waits once per unresponsive peer, not once per keyspace.
-func (n *Node) checkInitial(ctx context.Context, silent corruption.Silent) error {
-	if !n.checksInitially() {
+func (n *Node) runInitialCorruptCheck(ctx context.Context, unresponsive corruption.UnresponsivePeers) error {
+	if !n.needsInitialCorruptCheck() {
 		return nil
 	}
 	urls := map[uint64][]string{}
@@ -34,7 +34,7 @@ func (n *Node) checkInitial(ctx context.Context, silent corruption.Silent) error
 	}
 	n.peers.SetPeers(urls)
 	for _, k := range n.keyspaces() {
-		if err := n.corruptionCheck(k, silent).Initial(ctx); err != nil {
+		if err := n.newCorruptionCheck(k, unresponsive).Initial(ctx); err != nil {
 			return err
 		}
 	}
@@ -44,15 +44,15 @@ func (n *Node) checkInitial(ctx context.Context, silent corruption.Silent) error
 // runInitialCorruptCheckForGroups runs the initial corruption check on the keyspaces of the additional
 // groups, before clients are served. These groups are already running, because they cannot query peers until
 // they are started.
-func (n *Node) checkInitialGroups(ctx context.Context, silent corruption.Silent) error {
-	if !n.checksInitially() {
+func (n *Node) runInitialCorruptCheckForGroups(ctx context.Context, unresponsive corruption.UnresponsivePeers) error {
+	if !n.needsInitialCorruptCheck() {
 		return nil
 	}
 	for _, k := range n.keyspaces() {
 		if k.Keyspace().Group() == state.FirstGroup {
 			continue
 		}
-		if err := n.corruptionCheck(k, silent).Initial(ctx); err != nil {
+		if err := n.newCorruptionCheck(k, unresponsive).Initial(ctx); err != nil {
 			return err
 		}
 	}
@@ -60,15 +60,15 @@ func (n *Node) checkInitialGroups(ctx context.Context, silent corruption.Silent)
 }
 
 // runCorruptionChecks periodically checks the keyspaces of the groups that this member leads.
-func (n *Node) runCorruption(ctx context.Context) {
+func (n *Node) runCorruptionChecks(ctx context.Context) {
 	var periodic, compacted <-chan time.Time
-	if n.c.CorruptCheckTime > 0 {
-		tick := time.NewTicker(n.c.CorruptCheckTime)
+	if n.cfg.CorruptCheckTime > 0 {
+		tick := time.NewTicker(n.cfg.CorruptCheckTime)
 		defer tick.Stop()
 		periodic = tick.C
 	}
-	if n.c.Features.Enabled(config.CompactHashCheck) {
-		tick := time.NewTicker(n.c.CompactHashCheckTime)
+	if n.cfg.Features.Enabled(config.CompactHashCheck) {
+		tick := time.NewTicker(n.cfg.CompactHashCheckTime)
 		defer tick.Stop()
 		compacted = tick.C
 	}
@@ -91,11 +91,11 @@ func (n *Node) runCorruption(ctx context.Context) {
 			}
 			c := checks[k.Keyspace().ID()]
 			if c == nil {
-				c = n.corruptionCheck(k, nil)
+				c = n.newCorruptionCheck(k, nil)
 			}
 			checked[k.Keyspace().ID()] = c
 			if err := check(c, ctx); err != nil && ctx.Err() == nil {
-				n.logOf(k).Warn("corruption check failed; will retry", "error", err)
+				n.keyspaceLogger(k).Warn("corruption check failed; will retry", "error", err)
 			}
 		}
 		checks = checked

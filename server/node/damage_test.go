@@ -45,13 +45,13 @@ func testDamage(t *testing.T, flips int) {
 	t.Logf("replay with -damage.seed=%d -damage.flips=%d", seed, flips)
 	r := rand.New(rand.NewPCG(seed, 0))
 	var dirs []*storedDir
-	for _, engine := range damageEngines() {
+	for _, engine := range builtEngines() {
 		dirs = append(dirs, storedDirs(t, engine)...)
 	}
 	results := damageTable{}
 	for i := range flips {
 		d := dirs[i%len(dirs)]
-		p := d.place(r)
+		p := d.randomPosition(r)
 		if testing.Verbose() {
 			t.Logf("flip %d: %s: %s", i, d.name, p)
 		}
@@ -88,8 +88,8 @@ func TestOlderCopyOfADisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := readDir(c)
-	var coded *exit.Error
-	if !errors.As(err, &coded) || coded.Code != exit.Corrupt || !strings.Contains(err.Error(), "its log ends at") {
+	var exitErr *exit.Error
+	if !errors.As(err, &exitErr) || exitErr.Code != exit.Corrupt || !strings.Contains(err.Error(), "its log ends at") {
 		t.Errorf("the member with the older copy ends with %v", err)
 	}
 }
@@ -142,12 +142,12 @@ func (d damageTable) String() string {
 }
 
 // bitPosition is one bit of a file, identified by its path in the data directory.
-type place struct {
+type bitPosition struct {
 	class, file string
 	bit         int64
 }
 
-func (p place) String() string {
+func (p bitPosition) String() string {
 	return fmt.Sprintf("%s: offset %d, bit %d (%s)", p.file, p.bit/8, p.bit%8, p.class)
 }
 
@@ -176,7 +176,7 @@ var classes = []struct {
 const edgeBytes = 64
 
 // randomPosition chooses a bit.
-func (d *storedDir) place(r *rand.Rand) place {
+func (d *storedDir) randomPosition(r *rand.Rand) bitPosition {
 	total := 0
 	for _, c := range classes {
 		if len(d.files[c.name]) > 0 {
@@ -196,7 +196,7 @@ func (d *storedDir) place(r *rand.Rand) place {
 	panic("unreachable: the weights add up to the total")
 }
 
-func chooseBit(r *rand.Rand, class string, files []part) place {
+func chooseBit(r *rand.Rand, class string, files []fileRegion) bitPosition {
 	var size int64
 	for _, f := range files {
 		size += f.end - f.start
@@ -214,19 +214,19 @@ func chooseBit(r *rand.Rand, class string, files []part) place {
 				at = n - 1 - at
 			}
 		}
-		return place{class, f.name, (f.start+at)*8 + r.Int64N(8)}
+		return bitPosition{class, f.name, (f.start+at)*8 + r.Int64N(8)}
 	}
 	panic("unreachable: the place is within the sizes' sum")
 }
 
 // fileRegion is a byte range of a file.
-type part struct {
+type fileRegion struct {
 	name       string
 	start, end int64
 }
 
 // flip corrupts a copy of the directory and reports how a member handles it.
-func (d *storedDir) flip(t *testing.T, p place) (outcome, string) {
+func (d *storedDir) flip(t *testing.T, p bitPosition) (outcome, string) {
 	dir := filepath.Join(t.TempDir(), "data")
 	if err := os.CopyFS(dir, os.DirFS(d.dir)); err != nil {
 		t.Fatal(err)
@@ -234,7 +234,7 @@ func (d *storedDir) flip(t *testing.T, p place) (outcome, string) {
 	defer os.RemoveAll(dir) // a thousand copies are too much to keep to the end
 	flipBit(t, filepath.Join(dir, p.file), p.bit)
 	checked := d.check(t, dir)
-	if what := d.misjudged(checked, dir); what != "" {
+	if what := d.checkCorruptionError(checked, dir); what != "" {
 		return wrong, "check: " + what
 	}
 	found, err := readDir(d.config(dir))
@@ -250,19 +250,19 @@ func (d *storedDir) flip(t *testing.T, p place) (outcome, string) {
 	if checked == nil {
 		return wrong, "check finds everything there, but the member stops: " + err.Error()
 	}
-	if what := d.misjudged(err, dir); what != "" {
+	if what := d.checkCorruptionError(err, dir); what != "" {
 		return wrong, what
 	}
 	return detected, err.Error()
 }
 
 // checkCorruptionError returns why err is not a correct corruption report, or "" if it is correct.
-func (d *storedDir) misjudged(err error, dir string) string {
-	var coded *exit.Error
+func (d *storedDir) checkCorruptionError(err error, dir string) string {
+	var exitErr *exit.Error
 	switch {
 	case err == nil:
 		return ""
-	case !errors.As(err, &coded) || coded.Code != exit.Corrupt:
+	case !errors.As(err, &exitErr) || exitErr.Code != exit.Corrupt:
 		return "it stops, but not as damaged: " + err.Error()
 	case !strings.Contains(err.Error(), dir):
 		return "it does not name the file: " + err.Error()

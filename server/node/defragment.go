@@ -12,7 +12,7 @@ import (
 
 // backend exposes the first group's host to the RPC server.
 type backend struct {
-	*driver.Host
+	*driver.Driver
 	groups *driver.Groups
 }
 
@@ -29,7 +29,7 @@ func (b backend) Defragment() error {
 
 // defragmentSingleGroup runs the startup defragmentation of a member with one group, before the member joins
 // Raft.
-func (n *Node) defragmentOne() error {
+func (n *Node) defragmentSingleGroup() error {
 	if len(n.machine.Groups()) > 0 {
 		return nil // defragmentAllGroups runs later
 	}
@@ -38,8 +38,8 @@ func (n *Node) defragmentOne() error {
 
 // defragmentAllGroups runs the startup defragmentation of a member with several groups. By the time all
 // groups are open, the first one is already running.
-func (n *Node) defragmentAll() error {
-	if len(n.furtherGroups()) == 0 {
+func (n *Node) defragmentAllGroups() error {
+	if len(n.additionalGroups()) == 0 {
 		return nil
 	}
 	all := []func() error{}
@@ -52,10 +52,10 @@ func (n *Node) defragmentAll() error {
 // defragment runs the given defragmentations if the unused space of all groups reaches the configured
 // threshold.
 func (n *Node) defragment(size engine.Size, all ...func() error) error {
-	if n.c.DefragMegabytes == 0 {
+	if n.cfg.DefragMegabytes == 0 {
 		return nil
 	}
-	threshold := uint64(n.c.DefragMegabytes) << 20
+	threshold := uint64(n.cfg.DefragMegabytes) << 20
 	free := uint64(max(size.TotalBytes-size.UsedBytes, 0))
 	attrs := []any{
 		"current-db-size-bytes", size.TotalBytes, "current-db-size", humanize.IBytes(uint64(size.TotalBytes)),
@@ -63,14 +63,14 @@ func (n *Node) defragment(size engine.Size, all ...func() error) error {
 		"bootstrap-defrag-threshold-bytes", threshold, "bootstrap-defrag-threshold", humanize.IBytes(threshold),
 	}
 	if free < threshold {
-		n.c.Logger.Info("Skipping defragmentation", attrs...)
+		n.cfg.Logger.Info("Skipping defragmentation", attrs...)
 		return nil
 	}
-	n.c.Logger.Info("defragmenting", attrs...)
+	n.cfg.Logger.Info("defragmenting", attrs...)
 	for _, defragment := range all {
 		switch err := defragment(); {
-		case errors.Is(err, engine.ErrNoRoom):
-			n.c.Logger.Warn("skipped defragmentation: not enough free disk space", "error", err)
+		case errors.Is(err, engine.ErrNoSpace):
+			n.cfg.Logger.Warn("skipped defragmentation: not enough free disk space", "error", err)
 		case errors.Is(err, engine.ErrClosed): // a snapshot just replaced the engine, or the member is stopping
 		case err != nil:
 			return fmt.Errorf("defragment: %w", err)

@@ -19,12 +19,12 @@ import (
 )
 
 // A member automatically reclaims the unused space of all groups.
-func TestUnusedSpaceOfAllGroupsIsGivenBack(t *testing.T) {
+func TestAutoDefragCoversAllGroups(t *testing.T) {
 	t.Parallel()
 	if !rocksdb.Built {
 		t.Skip("the memory engine gives its space back while it works")
 	}
-	c := loneConfig(config.EngineRocksDB, filepath.Join(t.TempDir(), "data"))
+	c := singleMemberConfig(config.EngineRocksDB, filepath.Join(t.TempDir(), "data"))
 	c.QuotaBackendBytes = 8 << 20
 	n := startReady(t, c)[0]
 	addGroups(t, n, 2)
@@ -36,17 +36,17 @@ func TestUnusedSpaceOfAllGroupsIsGivenBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	further := n.furtherGroups()[0]
-	if size := sizeOf(further); size.TotalBytes < 2<<20 {
+	further := n.additionalGroups()[0]
+	if size := measureGroup(further); size.TotalBytes < 2<<20 {
 		t.Errorf("group 2 holds only %d bytes", size.TotalBytes)
 	}
-	until(t, "the space is given back", func() bool { return sizeOf(further).TotalBytes < 1<<20 })
+	until(t, "the space is given back", func() bool { return measureGroup(further).TotalBytes < 1<<20 })
 }
 
 // Defragment addresses a member, so it covers all groups.
 func TestClientsDefragmentAllGroups(t *testing.T) {
 	t.Parallel()
-	c := loneConfig(config.EngineMemory, filepath.Join(t.TempDir(), "data"))
+	c := singleMemberConfig(config.EngineMemory, filepath.Join(t.TempDir(), "data"))
 	client := freeURL()
 	c.ListenClientURLs, c.AdvertiseClientURLs = []url.URL{client}, []url.URL{client}
 	n := startReady(t, c)[0]
@@ -60,10 +60,10 @@ func TestClientsDefragmentAllGroups(t *testing.T) {
 }
 
 func TestDefragmentationOfManyGroups(t *testing.T) {
-	n := &Node{c: &config.Config{DefragMegabytes: 1, Logger: slog.New(slog.DiscardHandler)}}
+	n := &Node{cfg: &config.Config{DefragMegabytes: 1, Logger: slog.New(slog.DiscardHandler)}}
 	calls := 0
 	with := func(err error) func() error { return func() error { calls++; return err } }
-	full, closed, failure := fmt.Errorf("a: %w", engine.ErrNoRoom), engine.ErrClosed, errors.New("b")
+	full, closed, failure := fmt.Errorf("a: %w", engine.ErrNoSpace), engine.ErrClosed, errors.New("b")
 	if err := n.defragment(engine.Size{TotalBytes: 1 << 20, UsedBytes: 1}, with(nil)); err != nil || calls != 0 {
 		t.Errorf("with too little unused space there are %d calls, %v", calls, err)
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // delayProxy forwards connections to a host and delays all data in both directions.
-func farAway(t *testing.T, host string, delay time.Duration) url.URL {
+func delayProxy(t *testing.T, host string, delay time.Duration) url.URL {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -48,14 +48,14 @@ func farAway(t *testing.T, host string, delay time.Duration) url.URL {
 
 // The last member of a new cluster starts after the others have elected a leader. It is admitted even if the
 // round-trip time between members exceeds 200 ms.
-func TestSoakLateFirstStartFarAway(t *testing.T) {
+func TestSoakLateFirstStartWithHighLatency(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
 	initial := ""
 	for i := range configs {
 		c := &configs[i]
 		c.HeartbeatMillis, c.ElectionMillis = 250, 1500
-		c.AdvertisePeerURLs = []url.URL{farAway(t, c.ListenPeerURLs[0].Host, 110*time.Millisecond)}
+		c.AdvertisePeerURLs = []url.URL{delayProxy(t, c.ListenPeerURLs[0].Host, 110*time.Millisecond)}
 		initial += "," + c.Name + "=" + c.AdvertisePeerURLs[0].String()
 	}
 	for i := range configs {

@@ -39,15 +39,15 @@ func stored(t *testing.T, first []uint64, entries ...state.Entry) *memdisk.FS {
 			t.Fatal(err)
 		}
 	}
-	check(n.dir.Write(m))
+	check(n.dir.WriteMarker(m))
 	check(n.storage.Open())
 	check(n.storage.Bootstrap(id))
-	_, err := n.storage.Home().Apply(entries)
+	_, err := n.storage.FirstMachine().Apply(entries)
 	check(err)
-	_, err = n.storage.Home().Flush()
+	_, err = n.storage.FirstMachine().Flush()
 	check(err)
 	m.Ready, m.Starts = true, 1
-	check(n.dir.Write(m))
+	check(n.dir.WriteMarker(m))
 	check(n.storage.Close())
 	check(d.SyncDir(".")) // nothing else makes the data directory's entry durable
 	return d
@@ -63,7 +63,7 @@ func onDisk(t *testing.T, d *memdisk.FS, word string) *Node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.useDir(dir)
+	n.attachDataDir(dir)
 	return n
 }
 
@@ -143,16 +143,16 @@ func TestForceWithoutAGroupsData(t *testing.T) {
 }
 
 // A --force-new-cluster-once token takes effect only once, even if --force-new-cluster was used in between.
-func TestForcedWordStays(t *testing.T) {
+func TestForceTokenTakesEffectOnce(t *testing.T) {
 	d := oneOfThree(t)
 	votersOf(t, d, "word")
 	n := onDisk(t, d, "")
-	n.c.ForceNewCluster = true
+	n.cfg.ForceNewCluster = true
 	if err := errors.Join(n.recover(t.Context(), peer.Dialer{}), n.storage.Close()); err != nil {
 		t.Fatal(err)
 	}
 	n = onDisk(t, d, "word")
-	if m := n.dir.Marker(); m.Forced != "word" || m.Forcing || forces(n.c, m) {
+	if m := n.dir.Marker(); m.ForceToken != "word" || m.ForceInProgress || shouldForceNewCluster(n.cfg, m) {
 		t.Errorf("the marker is %+v", m)
 	}
 	if err := n.storage.Close(); err != nil {
@@ -161,7 +161,7 @@ func TestForcedWordStays(t *testing.T) {
 }
 
 // The last of three members continues with the keyspaces of all groups.
-func TestForceTakesAllGroups(t *testing.T) {
+func TestForceCoversAllGroups(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
 		configs := engineConfigs(t, engine)
@@ -234,7 +234,7 @@ func oneThatMissedAKeyspace(t *testing.T, level state.Level) *memdisk.FS {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, c := range []state.Command{state.DisplaceKeyspace(900, missedID-1), state.PlaceKeyspace(900, &state.KeyspaceInfo{ID: missedID, Name: "missed"})} {
+	for i, c := range []state.Command{state.RemovePlacement(900, missedID-1), state.PlaceKeyspace(900, &state.KeyspaceInfo{ID: missedID, Name: "missed"})} {
 		out, err := g.Machine().Apply([]state.Entry{{Index: uint64(i) + 2, Term: 1, Commands: []state.Command{c}}})
 		if err != nil || out.Entries[0].Results[0].Err != nil {
 			t.Fatal(out, err)
@@ -254,7 +254,7 @@ func checkMissed(t *testing.T, d *memdisk.FS) {
 		t.Fatal(err)
 	}
 	first := n.machine
-	if k := first.FindRetired(missedID); k == nil || k.Info().Name != "missed" || k.Info().Group != 2 || first.Deleted(missedID) {
+	if k := first.FindSoftDeleted(missedID); k == nil || k.Info().Name != "missed" || k.Info().Group != 2 || first.Deleted(missedID) {
 		t.Errorf("the keyspace is lost: %+v", k)
 	}
 	g, err := n.storage.OpenGroup(first.Groups()[0])
@@ -262,7 +262,7 @@ func checkMissed(t *testing.T, d *memdisk.FS) {
 		t.Fatal(err)
 	}
 	index, term := first.Applied()
-	if at := g.Machine().DisplacedAt(); at > index {
+	if at := g.Machine().PlacementFence(); at > index {
 		t.Errorf("group 2 accepts no keyspace before index %d of the first group, which is at %d", at, index)
 	}
 	create := state.CreateKeyspaceIn(2, "new", state.KeyspaceSettings{}, false)

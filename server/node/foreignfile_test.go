@@ -23,7 +23,7 @@ import (
 type etcdBuckets map[string]map[string][]byte
 
 // etcdDatabase returns the bytes of a database as found in an etcd data directory.
-func databaseOf(t *testing.T, buckets etcdBuckets) []byte {
+func etcdDatabase(t *testing.T, buckets etcdBuckets) []byte {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "db")
 	db, err := bbolt.Open(path, 0o600, nil)
@@ -85,7 +85,7 @@ func manyLeases() etcdBuckets {
 }
 
 // A tenant cannot use a handcrafted file to restore anything that the members would reject in a request.
-func TestOwnRestoreTakesOnlyWhatCallsCouldMake(t *testing.T) {
+func TestTenantRestoreRejectsHandcraftedFiles(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a")
 	a := clientFor(t, n, "a."+keyspaceDomain)
@@ -105,7 +105,7 @@ func TestOwnRestoreTakesOnlyWhatCallsCouldMake(t *testing.T) {
 		{"a value that no request can have", etcdBuckets{"key": {number(2) + "_" + number(0): make([]byte, 3<<20)}}, codes.InvalidArgument, "too long"},
 	} {
 		r := &metastorepb.KeyspaceImportRequest{Restore: true, SkipHashCheck: true}
-		if _, err := restoreAt(t.Context(), a, r, databaseOf(t, c.buckets)); status.Code(err) != c.code || !strings.Contains(err.Error(), c.message) {
+		if _, err := restoreAt(t.Context(), a, r, etcdDatabase(t, c.buckets)); status.Code(err) != c.code || !strings.Contains(err.Error(), c.message) {
 			t.Errorf("%s: %v, want %s with %q", c.name, err, c.code, c.message)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-func TestGiveBackIsDue(t *testing.T) {
+func TestNeedsAutoDefrag(t *testing.T) {
 	for _, c := range []struct {
 		name                     string
 		total, used, quota, left int64
@@ -22,7 +22,7 @@ func TestGiveBackIsDue(t *testing.T) {
 		{name: "the default quota", total: 1 << 30, used: 700 << 20},
 		{name: "no quota", total: 3 << 30, used: 1 << 30, quota: -1, want: true},
 	} {
-		if got := giveBackIsDue(engine.Size{TotalBytes: c.total, UsedBytes: c.used}, c.quota, c.left); got != c.want {
+		if got := needsAutoDefrag(engine.Size{TotalBytes: c.total, UsedBytes: c.used}, c.quota, c.left); got != c.want {
 			t.Errorf("%s: got %v", c.name, got)
 		}
 	}

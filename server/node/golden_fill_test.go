@@ -91,7 +91,7 @@ func (g *goldenFiller) groups(n *Node) {
 	}
 	g.must(nil, n.groups.Move(g.t.Context(), auth.Identity{}, "moved", 2))
 	g.retire(n, "shelved")
-	until(g.t, "its group has heard of the deletion", func() bool { return len(n.groups.Get(2).Machine().Retired()) == 1 })
+	until(g.t, "its group has heard of the deletion", func() bool { return len(n.groups.Get(2).Machine().SoftDeleted()) == 1 })
 }
 
 // keyspaces creates keyspaces with some data and deletes the last two, one of them softly.
@@ -120,7 +120,7 @@ func (g *goldenFiller) keyspaces(n *Node, names ...string) {
 func (g *goldenFiller) retire(n *Node, name string) {
 	g.t.Helper()
 	k := n.groups.Find(name)
-	r, _, err := n.host.Propose(g.t.Context(), state.RetireKeyspace(k.ID(), k.KV().Rev(), time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)))
+	r, _, err := n.host.Propose(g.t.Context(), state.SoftDeleteKeyspace(k.ID(), k.KV().Rev(), time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)))
 	g.must(nil, errors.Join(err, r.Err))
 }
 
@@ -209,7 +209,7 @@ func (g *goldenFiller) members() (removed []uint64) {
 }
 
 // writeNewFile writes a file and fails if it already exists.
-func keep(t *testing.T, name string, content []byte) {
+func writeNewFile(t *testing.T, name string, content []byte) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
 		t.Fatal(err)

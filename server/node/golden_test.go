@@ -115,7 +115,7 @@ func record(t *testing.T, m *state.Machine, rev int64, removed []uint64) golden 
 			g.Keyspaces = append(g.Keyspaces, goldenKeyspace{*k.Info(), recordStore(t, k, 0)})
 		}
 	}
-	for _, k := range m.Retired() {
+	for _, k := range m.SoftDeleted() {
 		retired := goldenKeyspace{Info: *k.Info()}
 		if k.HasKeys() {
 			retired.goldenStore = recordStore(t, k, 0)
@@ -148,7 +148,7 @@ func recordStore(t *testing.T, k *state.Keyspace, rev int64) goldenStore {
 	}
 	for from := g.CompactRevision; from <= rev; {
 		var err error
-		from, err = kv.History(from, rev, 64<<10, mvcc.AnySize, mvcc.Wanted{Prev: mvcc.EveryKey}, func(at int64, events []*mvccpb.Event) error {
+		from, err = kv.History(from, rev, 64<<10, mvcc.AnySize, mvcc.HistoryFilter{Prev: mvcc.EveryKey}, func(at int64, events []*mvccpb.Event) error {
 			g.Events = append(g.Events, goldenEvents{at, events})
 			return nil
 		})
@@ -187,7 +187,7 @@ func (g golden) same(t *testing.T, want golden) {
 
 // goldenConfig returns the configuration of the member that owns the golden directories.
 func goldenConfig(engine, dir string) config.Config {
-	c := loneConfig(engine, dir)
+	c := singleMemberConfig(engine, dir)
 	c.MaxLearners, c.KeyspaceDomain = 3, keyspaceDomain
 	return c
 }
@@ -223,7 +223,7 @@ func isGoldenSample(version, kind string) bool {
 }
 
 func testGoldenDirs(t *testing.T, selected func(version, kind string) bool) {
-	for _, engine := range damageEngines() {
+	for _, engine := range builtEngines() {
 		for _, kind := range goldenKinds {
 			suffix := "-" + engine + "-" + kind + ".tar.gz"
 			dirs, err := filepath.Glob(filepath.Join(goldenDir, "*"+suffix))
@@ -261,7 +261,7 @@ func testGolden(t *testing.T, packed, engine, kind string) {
 	if want.Level >= state.HostingLevel && (want.DeletedAt < 10 || want.Keyspaces[0].Info.Settings.HistorySeconds == 0) {
 		t.Fatalf("the answers about the history of keyspaces are not complete: %d, %+v", want.DeletedAt, want.Keyspaces[0].Info)
 	}
-	if want.Level >= state.RetiringLevel && (len(want.Retired) != 2 || want.Retired[1].Revision < 10) {
+	if want.Level >= state.SoftDeleteLevel && (len(want.Retired) != 2 || want.Retired[1].Revision < 10) {
 		t.Fatalf("the answers about deleted keyspaces are not complete: %+v", want.Retired)
 	}
 	dir := filepath.Join(t.TempDir(), "data")
@@ -273,7 +273,7 @@ func testGolden(t *testing.T, packed, engine, kind string) {
 // checkGolden compares what is stored, before any member is started on it.
 func checkGolden(t *testing.T, dir, kind string, want golden) {
 	t.Helper()
-	got := answersOf(t, dir, want.Removed)
+	got := recordAfterRestart(t, dir, want.Removed)
 	got.Version = want.Version
 	got.same(t, want)
 	r, err := check.Run(check.Options{DataDir: dir})
@@ -327,7 +327,7 @@ func writeToGolden(t *testing.T, dir string, want golden) {
 		t.Errorf("after a restart %s is %v, %v; it was written at revision %d", key, got, err, put.Header.Revision)
 	}
 	for _, k := range want.Retired {
-		back, err := n.groups.Revive(t.Context(), auth.Identity{User: "root"}, k.Info.ID, k.Info.Name)
+		back, err := n.groups.Undelete(t.Context(), auth.Identity{User: "root"}, k.Info.ID, k.Info.Name)
 		if err != nil || back.KV().Rev() < 10 || back.Auth().Account("reader") == (auth.Account{}) {
 			t.Errorf("the keyspace %s comes back as %+v, %v", k.Info.Name, back, err)
 		}
@@ -374,7 +374,7 @@ func (n *Node) sameAs(t *testing.T, want golden) {
 		if k.Group() == state.FirstGroup {
 			continue
 		}
-		if err := n.groups.In(k).ReadBarrier(t.Context()); err != nil {
+		if err := n.groups.Handle(k).ReadBarrier(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		c, err := check.ReadContent(k, 0)
@@ -395,7 +395,7 @@ func TestWriteGolden(t *testing.T) {
 	if !*writeGolden {
 		t.Skip("make golden runs this")
 	}
-	for _, engine := range damageEngines() {
+	for _, engine := range builtEngines() {
 		base := t.TempDir()
 		closed := filepath.Join(base, "closed")
 		n, err := Start(t.Context(), goldenConfig(engine, closed))
@@ -421,16 +421,16 @@ func TestWriteGolden(t *testing.T) {
 		}
 		receiveSnapshot(t, goldenConfig(engine, filepath.Join(base, "received")))
 		name := filepath.Join(goldenDir, fmt.Sprintf("level%d-%s", state.NewestLevel, engine))
-		keep(t, name+".json", answersOf(t, closed, removed).text(t))
+		writeNewFile(t, name+".json", recordAfterRestart(t, closed, removed).text(t))
 		for _, kind := range goldenKinds {
-			keep(t, name+"-"+kind+".tar.gz", tarOf(t, filepath.Join(base, kind)))
+			writeNewFile(t, name+"-"+kind+".tar.gz", tarOf(t, filepath.Join(base, kind)))
 		}
 	}
 }
 
 // recordAfterRestart returns the responses after a restart. Before a restart, a member that has compacted
 // reports a different hash for the compacted revision.
-func answersOf(t *testing.T, dir string, removed []uint64) (g golden) {
+func recordAfterRestart(t *testing.T, dir string, removed []uint64) (g golden) {
 	t.Helper()
 	r, err := check.Run(check.Options{DataDir: dir, Read: func(m *state.Machine) error {
 		g = record(t, m, 0, removed)

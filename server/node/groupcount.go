@@ -18,21 +18,21 @@ const (
 
 // reconcileGroupCount adds Raft groups until the cluster has the configured number, while this member leads
 // the first group. It logs a failure only when the error differs from the previous one.
-func (n *Node) runGroupCount(ctx context.Context) {
+func (n *Node) reconcileGroupCount(ctx context.Context) {
 	tick := time.NewTicker(groupCountInterval)
 	defer tick.Stop()
-	for told := ""; n.next(ctx, tick); {
+	for lastError := ""; n.waitForTick(ctx, tick); {
 		if n.host.Status().IsLeader() && n.missingGroups() > 0 {
 			err := n.addMissingGroups(ctx)
-			if err != nil && ctx.Err() == nil && err.Error() != told {
-				told = err.Error()
-				n.c.Logger.Warn("failed to add the missing Raft groups; will retry", "missing", n.missingGroups(), "raft-groups", n.c.RaftGroups, "reason", told)
+			if err != nil && ctx.Err() == nil && err.Error() != lastError {
+				lastError = err.Error()
+				n.cfg.Logger.Warn("failed to add the missing Raft groups; will retry", "missing", n.missingGroups(), "raft-groups", n.cfg.RaftGroups, "reason", lastError)
 			}
 		}
 	}
 }
 
-func (n *Node) missingGroups() int { return n.c.RaftGroups - 1 - len(n.host.Machine().Groups()) }
+func (n *Node) missingGroups() int { return n.cfg.RaftGroups - 1 - len(n.host.Machine().Groups()) }
 
 func (n *Node) addMissingGroups(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, groupCountTimeout)
@@ -57,7 +57,7 @@ func (n *Node) addMissingGroups(ctx context.Context) error {
 		case err != nil:
 			return err
 		}
-		n.c.Logger.Info("added a Raft group", "group", id)
+		n.cfg.Logger.Info("added a Raft group", "group", id)
 	}
 	return nil
 }

@@ -12,8 +12,8 @@ import (
 // peerHandler dispatches peer requests to the group that they address.
 type peerHandler struct {
 	*driver.Groups
-	*driver.Host // the first group's host, which holds the membership
-	node         *Node
+	*driver.Driver // the first group's host, which holds the membership
+	node           *Node
 }
 
 func (p peerHandler) Group(id state.GroupID) peer.GroupHandler {
@@ -27,41 +27,41 @@ func (p peerHandler) Unreachable(id uint64) { p.Groups.Unreachable(id) }
 
 func (p peerHandler) Disconnected(id uint64) { p.Groups.Disconnected(id) }
 
-func (p peerHandler) ProcessEnded(id uint64) { p.Groups.ProcessEnded(id) }
+func (p peerHandler) ProcessExited(id uint64) { p.Groups.ProcessExited(id) }
 
 // LearnURLs is called on every request from a peer.
 func (p peerHandler) LearnURLs(id uint64, urls []string) {
-	p.node.noteCaller(id, urls)
-	p.Host.LearnURLs(id, urls)
+	p.node.recordPeerRequest(id, urls)
+	p.Driver.LearnURLs(id, urls)
 }
 
 // openGroup opens the local replica of an existing group and starts its host.
-func (n *Node) openGroup(i state.GroupInfo) (*driver.Host, error) {
+func (n *Node) openGroup(i state.GroupInfo) (*driver.Driver, error) {
 	g, err := n.storage.OpenGroup(i)
 	if err != nil {
 		return nil, err
 	}
-	h, err := driver.New(n.hostConfig(i.ID, g.Engines, g.Machine(), n.hub.Beside(g.Machine().KV())))
+	h, err := driver.New(n.hostConfig(i.ID, g.Engines, g.Machine(), n.hub.NewSibling(g.Machine().KV())))
 	if err != nil {
 		return nil, err
 	}
-	g.HandTo(h)
-	n.awaitTick()
-	h.Start(n.peers.In(i.ID), nil)
-	n.c.Logger.Info("opened a Raft group", "group", i.ID)
+	g.SetHost(h)
+	n.alignWithFirstGroupTick()
+	h.Start(n.peers.ForGroup(i.ID), nil)
+	n.cfg.Logger.Info("opened a Raft group", "group", i.ID)
 	return h, nil
 }
 
 // alignWithFirstGroupTick waits for the next tick of the first group, so that a group started right
 // afterwards ticks in phase with it. The heartbeats of all groups then share wake-ups and writes, which more
 // than halves the CPU usage of an idle group.
-func (n *Node) awaitTick() {
-	interval := time.Duration(n.c.HeartbeatMillis) * time.Millisecond
-	time.Sleep(interval - time.Since(n.ticking)%interval)
+func (n *Node) alignWithFirstGroupTick() {
+	interval := time.Duration(n.cfg.HeartbeatMillis) * time.Millisecond
+	time.Sleep(interval - time.Since(n.tickStart)%interval)
 }
 
 // openAddedGroups opens the groups that are added while this member is running.
-func (n *Node) runGroups(ctx context.Context) {
+func (n *Node) openAddedGroups(ctx context.Context) {
 	for {
 		if err := n.groups.OpenMissing(); err != nil {
 			n.host.Fail(err)

@@ -21,7 +21,7 @@ import (
 // eachEngine runs a test with both storage engines, if they are built in.
 func eachEngine(t *testing.T, test func(t *testing.T, engine string)) {
 	t.Helper()
-	for _, e := range damageEngines() {
+	for _, e := range builtEngines() {
 		t.Run(e, func(t *testing.T) {
 			t.Parallel()
 			test(t, e)
@@ -55,7 +55,7 @@ func addGroups(t *testing.T, n *Node, count int) {
 			create = state.CreateKeyspaceIn(state.GroupID(id), name, state.KeyspaceSettings{}, false)
 		}
 		r, _, err := n.host.Propose(t.Context(), create)
-		if err := errors.Join(err, r.Err, n.groups.Await(t.Context(), name)); err != nil {
+		if err := errors.Join(err, r.Err, n.groups.AwaitKeyspace(t.Context(), name)); err != nil {
 			t.Fatalf("the keyspace %s: %v", name, err)
 		}
 		putIn(t, n, name, "k", "v")
@@ -82,7 +82,7 @@ func proposeIn(t *testing.T, n *Node, name string, kind state.Kind, request prot
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, _, err := n.groups.In(n.groups.Find(name)).Propose(t.Context(), state.Command{Kind: kind, Body: body})
+	r, _, err := n.groups.Handle(n.groups.Find(name)).Propose(t.Context(), state.Command{Kind: kind, Body: body})
 	return errors.Join(err, r.Err)
 }
 
@@ -105,7 +105,7 @@ func valueIn(t *testing.T, n *Node, name, key string) string {
 
 // After quorum loss, the operator asks each surviving member for its last log indexes. A restarted member
 // rejects the request, but still reports them.
-func TestRestartedWithoutAQuorumTellsTheEndsOfAllLogs(t *testing.T) {
+func TestRestartedMemberWithoutQuorumReportsLastIndexes(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
 	nodes := startReady(t, configs...)
@@ -128,7 +128,7 @@ func TestRestartedWithoutAQuorumTellsTheEndsOfAllLogs(t *testing.T) {
 		if err == nil || h == nil {
 			return false
 		}
-		index, term := h.LogEnd()
+		index, term := h.LastLogPosition()
 		return slices.Equal(header.Get("metastore-other-logs"), []string{fmt.Sprintf("2:%d/%d", term, index)})
 	})
 }

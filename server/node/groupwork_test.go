@@ -28,7 +28,7 @@ import (
 // A new keyspace is placed in the group with the fewest keyspaces.
 func TestKeyspacesSpreadOverGroups(t *testing.T) {
 	t.Parallel()
-	n := startReady(t, loneConfig(config.EngineMemory, t.TempDir()))[0] // its groups always have a leader
+	n := startReady(t, singleMemberConfig(config.EngineMemory, t.TempDir()))[0] // its groups always have a leader
 	addGroups(t, n, 3)
 	for id := 1; id <= 3; id++ {
 		k, err := n.groups.Create(t.Context(), auth.Identity{}, state.KeyspaceInfo{Name: fmt.Sprint("new", id)})
@@ -43,7 +43,7 @@ func TestKeyspacesOfAllGroupsAreCompacted(t *testing.T) {
 	t.Parallel()
 	configs := engineConfigs(t, config.EngineMemory)
 	for i := range configs {
-		configs[i].AutoCompactionSetting = "100ms"
+		configs[i].AutoCompactionRetention = "100ms"
 	}
 	nodes := startReady(t, configs...)
 	addGroups(t, nodes[0], 3)
@@ -96,8 +96,8 @@ func TestCorruptKeyspaceInAnotherGroup(t *testing.T) {
 			t.Fatal(err)
 		}
 		n, err := Start(t.Context(), checking)
-		var coded *exit.Error
-		if !errors.As(err, &coded) || coded.Code != exit.Corrupt {
+		var exitErr *exit.Error
+		if !errors.As(err, &exitErr) || exitErr.Code != exit.Corrupt {
 			t.Errorf("the start ends with %v", err)
 		}
 		if n != nil {
@@ -145,7 +145,7 @@ func changeStored(t *testing.T, c config.Config) {
 }
 
 // Members add groups automatically until the configured number is reached, and no more.
-func TestClusterGetsItsGroups(t *testing.T) {
+func TestConfiguredGroupsAreAdded(t *testing.T) {
 	t.Parallel()
 	configs := engineConfigs(t, config.EngineMemory)
 	for i := range configs {

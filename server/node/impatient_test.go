@@ -21,11 +21,11 @@ import (
 
 // Clients that cancel their requests at arbitrary times do not affect other clients, which get every
 // response.
-func TestImpatientClients(t *testing.T) { testImpatientClients(t, 400*time.Millisecond) }
+func TestCancelingClients(t *testing.T) { testCancelingClients(t, 400*time.Millisecond) }
 
-func TestSoakImpatientClients(t *testing.T) { testImpatientClients(t, 2*time.Second) }
+func TestSoakCancelingClients(t *testing.T) { testCancelingClients(t, 2*time.Second) }
 
-func testImpatientClients(t *testing.T, duration time.Duration) {
+func testCancelingClients(t *testing.T, duration time.Duration) {
 	eachEngine(t, func(t *testing.T, engine string) {
 		configs := threeConfigs(t)
 		for i := range configs {
@@ -40,8 +40,8 @@ func testImpatientClients(t *testing.T, duration time.Duration) {
 			for _, host := range []string{"127.0.0.1", "a." + keyspaceDomain} {
 				for worker := range 2 {
 					seed := rand.Uint64()
-					working.Go(func() { giveUp(ctx, t, n, host, seed) })
-					c := exactClient{t: t, conn: dialHost(t, n, host), name: fmt.Sprint("exact-", i, "-", worker)}
+					working.Go(func() { cancelRandomly(ctx, t, n, host, seed) })
+					c := verifyingClient{t: t, conn: dialHost(t, n, host), name: fmt.Sprint("exact-", i, "-", worker)}
 					working.Go(func() { c.run(ctx) })
 				}
 			}
@@ -62,7 +62,7 @@ func dialHost(t *testing.T, n *Node, host string) *grpc.ClientConn {
 }
 
 // cancelRandomly sends requests and cancels them after a random time, sometimes by closing the connection.
-func giveUp(ctx context.Context, t *testing.T, n *Node, host string, seed uint64) {
+func cancelRandomly(ctx context.Context, t *testing.T, n *Node, host string, seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	key := fmt.Appendf(nil, "given-up-%d", seed)
 	for ctx.Err() == nil {
@@ -126,14 +126,14 @@ func watchOf(prefix []byte) *pb.WatchRequest {
 }
 
 // verifyingClient expects the correct response to every request.
-type exactClient struct {
+type verifyingClient struct {
 	t    *testing.T
 	conn *grpc.ClientConn
 	name string
 }
 
 // do sends a request and, like other clients, retries while there is no leader.
-func (c *exactClient) do(what string, call func(context.Context) error) bool {
+func (c *verifyingClient) do(what string, call func(context.Context) error) bool {
 	for {
 		ctx, cancel := context.WithTimeout(c.t.Context(), 30*time.Second)
 		err := call(ctx)
@@ -148,7 +148,7 @@ func (c *exactClient) do(what string, call func(context.Context) error) bool {
 	}
 }
 
-func (c *exactClient) run(ctx context.Context) {
+func (c *verifyingClient) run(ctx context.Context) {
 	kv, leases := pb.NewKVClient(c.conn), pb.NewLeaseClient(c.conn)
 	key := []byte(c.name)
 	events, err := pb.NewWatchClient(c.conn).Watch(c.t.Context())
@@ -204,7 +204,7 @@ func (c *exactClient) run(ctx context.Context) {
 }
 
 // Requests that are canceled while they wait for the rate limiter do not consume the rate of other requests.
-func TestTurnsThatWereGivenUp(t *testing.T) {
+func TestCanceledRequestsDoNotConsumeRateLimit(t *testing.T) {
 	n := startWithKeyspaces(t, "a")
 	setKeyspace(t, n, "a", &metastorepb.KeyspaceSettings{RequestsPerSecond: ptr(1)})
 	kv := pb.NewKVClient(dialHost(t, n, "a."+keyspaceDomain))

@@ -36,16 +36,16 @@ func (n *Node) settleInitialLevel(ctx context.Context) bool {
 	level, err := n.host.RaiseToInitialLevel(ctx)
 	if err == nil {
 		// Record the result, so that the level does not rise later, when an older founder is removed.
-		err = n.dir.Change(func(m *datadir.Marker) error {
+		err = n.dir.UpdateMarker(func(m *datadir.Marker) error {
 			m.InitialLevel = min(m.InitialLevel, level)
 			return nil
 		})
 	}
 	if err != nil {
-		n.c.Logger.Debug("initial feature level not reached yet", "error", err)
+		n.cfg.Logger.Debug("initial feature level not reached yet", "error", err)
 		return false
 	}
-	n.c.Logger.Info("the members agreed on the initial feature level", "feature-level", level)
+	n.cfg.Logger.Info("the members agreed on the initial feature level", "feature-level", level)
 	return true
 }
 

@@ -30,7 +30,7 @@ func wantLevel(t *testing.T, want state.Level, nodes ...*Node) {
 			t.Fatal(err)
 		}
 		if level, format := n.host.Level(), n.dir.Marker().Format; level != want || format != int(want) {
-			t.Errorf("%s is at feature level %d with data format %d, want %d", n.c.Name, level, format, want)
+			t.Errorf("%s is at feature level %d with data format %d, want %d", n.cfg.Name, level, format, want)
 		}
 	}
 }
@@ -53,7 +53,7 @@ func dropInitialLevel(t *testing.T, c config.Config) {
 	}
 	m := d.Marker()
 	m.InitialLevel = 0
-	if err := errors.Join(d.Write(m), d.Close()); err != nil {
+	if err := errors.Join(d.WriteMarker(m), d.Close()); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // waitForTick waits for the next tick. It returns false if the context is canceled or the member has stopped.
-func (n *Node) next(ctx context.Context, tick *time.Ticker) bool {
+func (n *Node) waitForTick(ctx context.Context, tick *time.Ticker) bool {
 	select {
 	case <-ctx.Done():
 		return false

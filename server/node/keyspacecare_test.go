@@ -21,7 +21,7 @@ import (
 func TestKeyspacesAreCompacted(t *testing.T) {
 	t.Parallel()
 	c := defaultConfig(t)
-	c.KeyspaceDomain, c.AutoCompactionSetting = keyspaceDomain, "100ms"
+	c.KeyspaceDomain, c.AutoCompactionRetention = keyspaceDomain, "100ms"
 	n := startReady(t, c)[0]
 	createKeyspaces(t, n, "a")
 	for _, host := range []string{"127.0.0.1", "a." + keyspaceDomain} {
@@ -65,7 +65,7 @@ func TestMembersCompareKeyspaces(t *testing.T) {
 		}
 		return true
 	})
-	if checks := nodes[2].corruptionCheck(k, nil); checks.Initial(t.Context()) != nil {
+	if checks := nodes[2].newCorruptionCheck(k, nil); checks.Initial(t.Context()) != nil {
 		t.Error("the members differ")
 	}
 	s := metastorepb.NewKeyspacesClient(clientFor(t, nodes[2], "127.0.0.1").ActiveConnection())
@@ -79,7 +79,7 @@ func TestMembersCompareKeyspaces(t *testing.T) {
 }
 
 // The initial corruption check waits only once for an unresponsive peer, not once per keyspace.
-func TestSoakSilentPeerHoldsUpOnce(t *testing.T) {
+func TestSoakUnresponsivePeerDelaysStartOnce(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
 	nodes := startReady(t, configs...)
@@ -94,15 +94,15 @@ func TestSoakSilentPeerHoldsUpOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	var asked atomic.Int32
-	silent := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	unresponsive := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "hash") {
 			asked.Add(1)
 		}
 		_, _ = io.Copy(io.Discard, r.Body) // the server notices the end of a connection only after that
 		<-r.Context().Done()
 	})}
-	go func() { _ = silent.Serve(l) }() // until it is closed
-	t.Cleanup(func() { _ = silent.Close() })
+	go func() { _ = unresponsive.Serve(l) }() // until it is closed
+	t.Cleanup(func() { _ = unresponsive.Close() })
 	configs[1].Features = config.Default().Features
 	if err := configs[1].Features.Set("InitialCorruptCheck=true"); err != nil {
 		t.Fatal(err)

@@ -102,7 +102,7 @@ func TestRequestRate(t *testing.T) {
 }
 
 // After too many large responses, lists are delayed but other requests are not.
-func TestLargeAnswers(t *testing.T) {
+func TestLargeResponsesAreRateLimited(t *testing.T) {
 	n := startWithKeyspaces(t, "a")
 	const rate, value = 100, 1 << 20 // a burst of 3,000 units of 4 KiB: 11.7 responses of 1 MiB
 	a, ctx := clientFor(t, n, "a."+keyspaceDomain), t.Context()
@@ -129,7 +129,7 @@ func TestLargeAnswers(t *testing.T) {
 }
 
 // When a keyspace is deleted, requests fail with a reason and watches are canceled.
-func TestDeletedKeyspaceEndsItsClients(t *testing.T) {
+func TestDeletedKeyspaceFailsRequestsAndWatches(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a")
 	a, ctx := clientFor(t, n, "a."+keyspaceDomain), t.Context()
@@ -173,36 +173,36 @@ func TestKeyspacesOverHTTP(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, header := range []string{"X-Forwarded-Host", "Grpc-Metadata-Authority", "Authority"} {
-			body := n.ask(t, host+"."+keyspaceDomain, "/v3/kv/range", `{"key":"aw=="}`, header, "a."+keyspaceDomain)
+			body := n.httpRequest(t, host+"."+keyspaceDomain, "/v3/kv/range", `{"key":"aw=="}`, header, "a."+keyspaceDomain)
 			if !strings.Contains(body, value) {
 				t.Errorf("%s with %s answers %s", host, header, body)
 			}
 		}
 	}
-	if body := n.ask(t, "127.0.0.1", "/v3/kv/range", `{"key":"aw=="}`, "X-Forwarded-Host", "a."+keyspaceDomain); strings.Contains(body, "kvs") {
+	if body := n.httpRequest(t, "127.0.0.1", "/v3/kv/range", `{"key":"aw=="}`, "X-Forwarded-Host", "a."+keyspaceDomain); strings.Contains(body, "kvs") {
 		t.Errorf("the default keyspace answers %s", body)
 	}
 	for path, want := range map[string]string{
 		"/health": `"health":"true"`, "/readyz": "ok", "/version": "etcdserver", "/metrics": "etcd_debugging_mvcc_keys_total 1",
 		"/debug/vars": "404", "/debug/pprof/": "404",
 	} {
-		if body := n.ask(t, "a."+keyspaceDomain, path, "", "", ""); !strings.Contains(body, want) || strings.Contains(body, "go_goroutines") {
+		if body := n.httpRequest(t, "a."+keyspaceDomain, path, "", "", ""); !strings.Contains(body, want) || strings.Contains(body, "go_goroutines") {
 			t.Errorf("%s answers %s", path, body)
 		}
 	}
-	if body := n.ask(t, "c."+keyspaceDomain, "/health", "", "", ""); !strings.Contains(body, `keyspace "c" not found`) {
+	if body := n.httpRequest(t, "c."+keyspaceDomain, "/health", "", "", ""); !strings.Contains(body, `keyspace "c" not found`) {
 		t.Errorf("a keyspace that there is not answers %s", body)
 	}
 }
 
 // httpRequest sends an HTTP request with the given host name, and returns the status and body.
-func (n *Node) ask(t *testing.T, host, path, body, header, value string) string {
+func (n *Node) httpRequest(t *testing.T, host, path, body, header, value string) string {
 	t.Helper()
 	method := http.MethodGet
 	if body != "" {
 		method = http.MethodPost
 	}
-	r, err := http.NewRequestWithContext(context.Background(), method, n.c.ListenClientURLs[0].String()+path, strings.NewReader(body))
+	r, err := http.NewRequestWithContext(context.Background(), method, n.cfg.ListenClientURLs[0].String()+path, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}

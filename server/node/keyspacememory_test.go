@@ -12,7 +12,7 @@ import (
 )
 
 // The index of a deleted keyspace is freed, even if no other keyspace is used and a client stays connected.
-func TestDeletedKeyspaceLeavesMemory(t *testing.T) {
+func TestDeletedKeyspaceIndexIsFreed(t *testing.T) {
 	n := startWithKeyspaces(t, "a", "b")
 	c := clientFor(t, n, "a."+keyspaceDomain)
 	watched := c.Watch(t.Context(), "k")
@@ -36,7 +36,7 @@ func TestDeletedKeyspaceLeavesMemory(t *testing.T) {
 }
 
 // The index is also freed if the keyspace was deleted once before and has since been moved.
-func TestDeletedAgainLeavesMemory(t *testing.T) {
+func TestRedeletedKeyspaceIndexIsFreed(t *testing.T) {
 	n := startWithKeyspaces(t, "a")
 	addGroups(t, n, 2)
 	putIn(t, n, "a", "k", "v")

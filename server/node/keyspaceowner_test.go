@@ -41,7 +41,7 @@ func TestKeyspaceHistory(t *testing.T) {
 
 // The cluster administrator can compact a keyspace and disarm its alarms, although the keyspace admits only
 // its own users.
-func TestOwnerHelpsAKeyspace(t *testing.T) {
+func TestAdminCompactsAndDisarmsKeyspace(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a")
 	quota := int64(20_000)
@@ -111,7 +111,7 @@ func (k *failsOnce) Propose(ctx context.Context, c state.Command) (state.Result,
 }
 
 // A failed compaction is retried without waiting for another retention period.
-func TestFailedCompactionIsRepeated(t *testing.T) {
+func TestFailedCompactionIsRetried(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a")
 	for range 5 {
@@ -120,7 +120,7 @@ func TestFailedCompactionIsRepeated(t *testing.T) {
 		}
 	}
 	k := &failsOnce{keyspace: n.keyspaces()[1]}
-	r := &revisions{at: []time.Time{time.Now().Add(-time.Hour)}, revs: []int64{k.Keyspace().KV().Rev()}}
+	r := &revisionHistory{times: []time.Time{time.Now().Add(-time.Hour)}, revs: []int64{k.Keyspace().KV().Rev()}}
 	for range 2 {
 		n.compactIfDue(t.Context(), k, config.Compaction{Period: time.Hour}, r)
 	}

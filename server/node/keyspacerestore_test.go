@@ -150,7 +150,7 @@ func TestRestoreInPlace(t *testing.T) {
 
 // A new keyspace starts above the revisions of a deleted keyspace with the same name, whether it is empty or
 // imported from a backup.
-func TestNameUsedAgain(t *testing.T) {
+func TestReusedNameContinuesRevisions(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a")
 	i := &informer{Client: clientFor(t, n, "a."+keyspaceDomain), t: t}

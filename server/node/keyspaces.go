@@ -17,7 +17,7 @@ import (
 // keyspaces implements rpc.Keyspaces. It covers the keyspaces of all groups, except the default keyspace.
 type keyspaces struct{ *driver.Groups }
 
-func (k keyspaces) In(s *state.Keyspace) rpc.Backend { return k.Groups.In(s) }
+func (k keyspaces) BackendFor(s *state.Keyspace) rpc.Backend { return k.Groups.Handle(s) }
 
 // keyspace is a host's view of one keyspace.
 type keyspace interface {
@@ -33,67 +33,67 @@ func (n *Node) keyspaces() []keyspace {
 	all := []keyspace{n.host}
 	for _, k := range n.groups.Keyspaces() {
 		if k.Ready() {
-			all = append(all, n.groups.In(k))
+			all = append(all, n.groups.Handle(k))
 		}
 	}
 	return all
 }
 
 // keyspaceLogger returns a logger that includes the keyspace's name, unless it is the default keyspace.
-func (n *Node) logOf(k keyspace) *slog.Logger {
+func (n *Node) keyspaceLogger(k keyspace) *slog.Logger {
 	if name := k.Keyspace().Info().Name; name != "" {
-		return n.c.Logger.With("keyspace", name)
+		return n.cfg.Logger.With("keyspace", name)
 	}
-	return n.c.Logger
+	return n.cfg.Logger
 }
 
 // spaceReclaimDelay is how long the engine may take to reclaim the space of deleted rows.
-const spaceReturnTime = time.Minute
+const spaceReclaimDelay = time.Minute
 
 // shouldPurgeEarly reports whether the member is so full that the next soft-deleted keyspace must be purged.
 // A negative quota means no quota. isVolumeFull means that the volume has almost no free space, and
 // sinceLastPurge is the time since a keyspace was last purged.
-func needsRoom(size engine.Size, quotaBytes int64, isVolumeFull bool, ago time.Duration) bool {
-	most := quotaBytes / 10 * (driver.PurgePercent / 10)
-	if quotaBytes >= 0 && size.UsedBytes >= most {
+func shouldPurgeEarly(size engine.Size, quotaBytes int64, isVolumeFull bool, sinceLastPurge time.Duration) bool {
+	threshold := quotaBytes / 10 * (driver.PurgePercent / 10)
+	if quotaBytes >= 0 && size.UsedBytes >= threshold {
 		return true
 	}
 	// The total size and the volume's free space reflect a purge only after a delay.
-	return ago >= spaceReturnTime && (isVolumeFull || quotaBytes >= 0 && size.CountedBytes() >= most)
+	return sinceLastPurge >= spaceReclaimDelay && (isVolumeFull || quotaBytes >= 0 && size.CountedBytes() >= threshold)
 }
 
 // anyPurged reports whether any soft-deleted keyspace has disappeared. It need not be the one that was
 // deleted first.
-func anyEnded(before, now []replica.RetiredKeyspace) bool {
-	return slices.ContainsFunc(before, func(b replica.RetiredKeyspace) bool {
-		return !slices.ContainsFunc(now, func(k replica.RetiredKeyspace) bool { return k.ID == b.ID })
+func anyPurged(before, now []replica.SoftDeletedKeyspace) bool {
+	return slices.ContainsFunc(before, func(b replica.SoftDeletedKeyspace) bool {
+		return !slices.ContainsFunc(now, func(k replica.SoftDeletedKeyspace) bool { return k.ID == b.ID })
 	})
 }
 
 // keyspaceCleanupInterval is how often the leader checks for abandoned imports, and how often every member
 // checks for soft-deleted keyspaces to purge.
-const importsInterval = time.Second
+const keyspaceCleanupInterval = time.Second
 
-func (n *Node) runImports(ctx context.Context) {
-	tick := time.NewTicker(importsInterval)
+func (n *Node) runKeyspaceCleanup(ctx context.Context) {
+	tick := time.NewTicker(keyspaceCleanupInterval)
 	defer tick.Stop()
-	lastEnded := time.Now()
-	var deleted []replica.RetiredKeyspace
-	for n.next(ctx, tick) {
-		if err := n.groups.AbandonImports(ctx); err != nil {
-			n.c.Logger.Debug("failed to remove an abandoned keyspace import", "error", err)
+	lastPurge := time.Now()
+	var deleted []replica.SoftDeletedKeyspace
+	for n.waitForTick(ctx, tick) {
+		if err := n.groups.AbortOrphanedImports(ctx); err != nil {
+			n.cfg.Logger.Debug("failed to remove an abandoned keyspace import", "error", err)
 		}
 		before := deleted
-		if deleted = n.groups.Retired(); anyEnded(before, deleted) {
-			lastEnded = time.Now() // another member may have purged the keyspace
+		if deleted = n.groups.SoftDeleted(); anyPurged(before, deleted) {
+			lastPurge = time.Now() // another member may have purged the keyspace
 		}
 		if len(deleted) > 0 && n.groups.Copying() {
-			lastEnded = time.Now() // if the copy is aborted, the engine needs time to reclaim its space
+			lastPurge = time.Now() // if the copy is aborted, the engine needs time to reclaim its space
 		}
-		full := needsRoom(n.host.Machine().Size(), n.shares.QuotaBytes(), n.shares.CheckRoom(0) != nil, time.Since(lastEnded))
+		full := shouldPurgeEarly(n.host.Machine().Size(), n.budgets.QuotaBytes(), n.budgets.CheckFreeSpace(0) != nil, time.Since(lastPurge))
 		full = full && !n.groups.Copying() // copies are aborted first; see runNoSpaceAlarm
-		if _, err := n.groups.EndRetired(ctx, full); err != nil {
-			n.c.Logger.Debug("failed to purge a soft-deleted keyspace", "error", err)
+		if _, err := n.groups.PurgeSoftDeleted(ctx, full); err != nil {
+			n.cfg.Logger.Debug("failed to purge a soft-deleted keyspace", "error", err)
 		}
 	}
 }

@@ -31,7 +31,7 @@ const keyspaceDomain = "stores.test"
 // dialTo connects to a member, whatever the host name is.
 func dialTo(n *Node) grpc.DialOption {
 	return grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-		return (&net.Dialer{}).DialContext(ctx, "tcp", n.c.ListenClientURLs[0].Host)
+		return (&net.Dialer{}).DialContext(ctx, "tcp", n.cfg.ListenClientURLs[0].Host)
 	})
 }
 
@@ -76,7 +76,7 @@ func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 		c := clientFor(t, n, host)
 		victims[host] = c
 		fillSecrets(t, c)
-		before[host] = heldBy(t, c)
+		before[host] = describeKeyspace(t, c)
 	}
 	a := clientFor(t, n, "a."+keyspaceDomain)
 	calls := 0
@@ -101,7 +101,7 @@ func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 		t.Errorf("there are only %d methods", calls)
 	}
 	for host, c := range victims {
-		if now := heldBy(t, c); now != before[host] {
+		if now := describeKeyspace(t, c); now != before[host] {
 			t.Errorf("%s held\n%s\nand holds now\n%s", host, before[host], now)
 		}
 	}
@@ -138,7 +138,7 @@ func fillSecrets(t *testing.T, c *clientv3.Client) {
 }
 
 // describeKeyspace describes everything that a keyspace holds.
-func heldBy(t *testing.T, c *clientv3.Client) string {
+func describeKeyspace(t *testing.T, c *clientv3.Client) string {
 	t.Helper()
 	ctx, maintenance := t.Context(), pb.NewMaintenanceClient(c.ActiveConnection())
 	keys, err1 := maintenance.HashKV(ctx, &pb.HashKVRequest{})
@@ -189,7 +189,7 @@ func tryCall(t *testing.T, n *Node, conn *grpc.ClientConn, m protoreflect.Method
 		if merr != nil {
 			t.Fatal(merr)
 		}
-		for _, hidden := range []string{secret, n.c.ListenPeerURLs[0].Host, n.c.DataDir} {
+		for _, hidden := range []string{secret, n.cfg.ListenPeerURLs[0].Host, n.cfg.DataDir} {
 			if bytes.Contains(b, []byte(hidden)) {
 				t.Errorf("%s with %v answers %q", name, r.Interface(), b)
 			}

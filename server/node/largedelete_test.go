@@ -21,7 +21,7 @@ func TestPreviousValuesOfALargeDelete(t *testing.T) {
 	t.Parallel()
 	const txns, ops = 20, 100
 	eachEngine(t, func(t *testing.T, engine string) {
-		config, u := loneConfig(engine, t.TempDir()), freeURL()
+		config, u := singleMemberConfig(engine, t.TempDir()), freeURL()
 		config.ListenClientURLs = []url.URL{u}
 		n := startReady(t, config)[0]
 		c := clientFor(t, n, "127.0.0.1")
@@ -119,11 +119,11 @@ func TestLargeDeleteInSteps(t *testing.T) {
 
 // A write's response contains all its key-value pairs, although the member reads most of them after applying
 // the write. The keys of a large lease are deleted in one revision.
-func TestLargeAnswersAndLeases(t *testing.T) {
+func TestLargeResponsesAndLeases(t *testing.T) {
 	t.Parallel()
 	const txns, ops = 50, 100
 	eachEngine(t, func(t *testing.T, engine string) {
-		config := loneConfig(engine, t.TempDir())
+		config := singleMemberConfig(engine, t.TempDir())
 		config.ListenClientURLs = []url.URL{freeURL()}
 		n := startReady(t, config)[0]
 		c, ctx := clientFor(t, n, "127.0.0.1"), t.Context()

@@ -17,7 +17,7 @@ func TestGroupOpensWhileTheLevelRises(t *testing.T) {
 	}
 	marker := n.dir.Marker()
 	marker.Format = int(state.FirstLevel)
-	if err := n.dir.Write(marker); err != nil {
+	if err := n.dir.WriteMarker(marker); err != nil {
 		t.Fatal(err)
 	}
 	var both sync.WaitGroup

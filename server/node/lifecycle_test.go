@@ -109,7 +109,7 @@ func startReady(t *testing.T, configs ...config.Config) []*Node {
 		select {
 		case <-n.Ready():
 		case <-time.After(60 * time.Second):
-			t.Fatalf("%s is not ready", n.c.Name)
+			t.Fatalf("%s is not ready", n.cfg.Name)
 		}
 	}
 	for _, n := range nodes { // the last one to be ready has raised the feature level
@@ -121,10 +121,10 @@ func startReady(t *testing.T, configs ...config.Config) []*Node {
 }
 
 // A sole member has nobody to transfer leadership to, so Stop does not wait for a new leader.
-func TestNobodyTakesOver(t *testing.T) {
+func TestSoleMemberStopsWithoutLeaderTransfer(t *testing.T) {
 	t.Parallel()
-	n := startReady(t, loneConfig(config.EngineMemory, t.TempDir()))[0]
-	if !n.host.Status().IsLeader() || n.handOver(t.Context()) {
+	n := startReady(t, singleMemberConfig(config.EngineMemory, t.TempDir()))[0]
+	if !n.host.Status().IsLeader() || n.transferLeadership(t.Context()) {
 		t.Error("somebody has taken the leadership of the only member")
 	}
 }
@@ -185,7 +185,7 @@ func TestStopLeavesNothingRunning(t *testing.T) {
 // A client that has not sent its protocol preface does not block shutdown.
 func TestStopWithSilentClients(t *testing.T) {
 	t.Parallel()
-	n := startReady(t, loneConfig(config.EngineMemory, t.TempDir()))[0]
+	n := startReady(t, singleMemberConfig(config.EngineMemory, t.TempDir()))[0]
 	for _, said := range []string{"", "GET"} {
 		c, err := net.Dial("tcp", n.servers.ClientAddress().String())
 		if err != nil {

@@ -31,10 +31,10 @@ type etcdScript struct {
 func newEtcdScript(t *testing.T, asEtcd bool) *etcdScript {
 	s, c, file := &etcdScript{T: t, root: t.TempDir()}, memoryConfig(t), emptySnapshot(t)
 	c.ListenClientURLs = []url.URL{{Scheme: "http", Host: freeport.On("127.0.0.1")}}
-	c.DataDir, c.AsEtcd = filepath.Join(s.root, "the data"), asEtcd
+	c.DataDir, c.EtcdSettingsOnly = filepath.Join(s.root, "the data"), asEtcd
 	restore := func(dir string, asEtcd bool) {
 		c := c
-		c.DataDir, c.AsEtcd = filepath.Join(s.root, dir), asEtcd
+		c.DataDir, c.EtcdSettingsOnly = filepath.Join(s.root, dir), asEtcd
 		if err := storage.Restore(t.Context(), c, storage.RestoreOptions{File: file}); err != nil {
 			t.Fatal(err)
 		}
@@ -84,8 +84,8 @@ func (s *etcdScript) wantKeys(want int64) {
 func (s *etcdScript) follow(goal string) {
 	s.Helper()
 	_, err := s.start()
-	var coded *exit.Error
-	if !errors.As(err, &coded) || coded.Code != exit.Foreign {
+	var exitErr *exit.Error
+	if !errors.As(err, &exitErr) || exitErr.Code != exit.WrongDataDir {
 		s.Fatalf("the member must refuse to start: %v", err)
 	}
 	command := regexp.MustCompile(goal + `[^:]*: (.*)`).FindStringSubmatch(err.Error())
@@ -105,7 +105,7 @@ func (s *etcdScript) rollBack() {
 	if err != nil {
 		s.Fatal(err)
 	}
-	if err := errors.Join(d.Change(func(m *datadir.Marker) error { m.Placeholder = ""; return nil }), d.Close()); err != nil {
+	if err := errors.Join(d.UpdateMarker(func(m *datadir.Marker) error { m.Placeholder = ""; return nil }), d.Close()); err != nil {
 		s.Fatal(err)
 	}
 }

@@ -99,7 +99,7 @@ func clientOf(t *testing.T, address string) *clientv3.Client {
 func TestMetricsOfOneMember(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
-		config := loneConfig(engine, t.TempDir())
+		config := singleMemberConfig(engine, t.TempDir())
 		config.WarnApplyAfter = 1 // everything is slow
 		n := startReady(t, config)[0]
 		c := clientOf(t, n.servers.ClientAddress().String())
@@ -213,9 +213,9 @@ func metricSteps(ctx context.Context, t *testing.T, c *clientv3.Client) []metric
 }
 
 // Constant metrics describe this member.
-func TestMetricsThatTell(t *testing.T) {
+func TestConstantMetrics(t *testing.T) {
 	t.Parallel()
-	n := startReady(t, loneConfig(config.EngineMemory, t.TempDir()))[0]
+	n := startReady(t, singleMemberConfig(config.EngineMemory, t.TempDir()))[0]
 	self := fmt.Sprintf("%x", n.host.Status().ID)
 	names := []string{
 		"etcd_server_id{" + self + "}", "etcd_network_known_peers{" + self + "}", "etcd_server_go_version",

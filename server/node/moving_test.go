@@ -158,7 +158,7 @@ func TestInterruptedMove(t *testing.T) {
 	if source.Info().Group == to {
 		to = 3
 	}
-	propose := func(h *driver.Host, c state.Command) {
+	propose := func(h *driver.Driver, c state.Command) {
 		t.Helper()
 		if r, _, err := h.Propose(t.Context(), c); err != nil || r.Err != nil && !errors.Is(r.Err, state.ErrKeyspaceNotFound) { // the leader was quicker
 			t.Fatal(err, r.Err)
@@ -182,7 +182,7 @@ func TestInterruptedMove(t *testing.T) {
 }
 
 // Auth tokens stay valid on every member after a move.
-func TestTokensMove(t *testing.T) {
+func TestAuthTokensSurviveMove(t *testing.T) {
 	t.Parallel()
 	nodes := threeGroups(t)
 	createKeyspaces(t, nodes[0], "a")

@@ -10,7 +10,7 @@ import (
 
 // A keyspace can move to the first group while the default keyspace, whose permissions that group holds, has
 // authentication enabled.
-func TestMoveBesideUsersOfDefault(t *testing.T) {
+func TestMoveToFirstGroupWithAuthEnabled(t *testing.T) {
 	t.Parallel()
 	nodes := threeGroups(t)
 	createKeyspaces(t, nodes[0], "a")

@@ -23,18 +23,18 @@ import (
 )
 
 // stopAndWipe stops a member and removes its data.
-func lose(t *testing.T, n *Node) {
+func stopAndWipe(t *testing.T, n *Node) {
 	t.Helper()
 	if err := n.Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.RemoveAll(n.c.DataDir); err != nil {
+	if err := os.RemoveAll(n.cfg.DataDir); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // listenSilently accepts connections at a URL and never responds.
-func silent(t *testing.T, u url.URL) {
+func listenSilently(t *testing.T, u url.URL) {
 	t.Helper()
 	l, err := net.Listen("tcp", u.Host)
 	if err != nil {
@@ -43,17 +43,17 @@ func silent(t *testing.T, u url.URL) {
 	t.Cleanup(func() { _ = l.Close() })
 }
 
-func wantEmpty(t *testing.T, err error) {
+func wantDataLostError(t *testing.T, err error) {
 	t.Helper()
-	var coded *exit.Error
-	if !errors.As(err, &coded) || coded.Code != exit.Empty || !strings.Contains(err.Error(), "has started before and its data is gone") {
+	var exitErr *exit.Error
+	if !errors.As(err, &exitErr) || exitErr.Code != exit.DataLost || !strings.Contains(err.Error(), "has started before and its data is gone") {
 		t.Fatalf("the member without its data ends with %v", err)
 	}
 }
 
 // A member with an empty data directory does not join Raft until its peers confirm that it never did before.
 // A peer that accepts the connection but never responds does not count.
-func TestEmptyMemberAwaitsAnswers(t *testing.T) {
+func TestEmptyMemberWaitsForPeerConfirmation(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
 		configs := threeConfigs(t)
@@ -61,13 +61,13 @@ func TestEmptyMemberAwaitsAnswers(t *testing.T) {
 			configs[i].StorageEngine, configs[i].ElectionMillis = engine, 500
 		}
 		nodes := startReady(t, configs...)
-		lose(t, nodes[1])
+		stopAndWipe(t, nodes[1])
 		for _, n := range []*Node{nodes[0], nodes[2]} {
 			if err := n.Stop(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
-		silent(t, configs[0].ListenPeerURLs[0])
+		listenSilently(t, configs[0].ListenPeerURLs[0])
 		empty, err := Start(t.Context(), configs[1])
 		if err != nil {
 			t.Fatal(err)
@@ -83,7 +83,7 @@ func TestEmptyMemberAwaitsAnswers(t *testing.T) {
 		defer func() { _ = behind.Stop(context.Background()) }()
 		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 		defer cancel()
-		wantEmpty(t, empty.Wait(ctx))
+		wantDataLostError(t, empty.Wait(ctx))
 		if s := behind.host.Status(); s.Leader != 0 {
 			t.Errorf("an empty member has helped to elect %x", s.Leader)
 		}
@@ -91,7 +91,7 @@ func TestEmptyMemberAwaitsAnswers(t *testing.T) {
 }
 
 // startGrownCluster starts a single-member cluster and then adds two members.
-func grown(t *testing.T, engine string) []*Node {
+func startGrownCluster(t *testing.T, engine string) []*Node {
 	t.Helper()
 	configs := threeConfigs(t)
 	for i := range configs {
@@ -114,49 +114,49 @@ func grown(t *testing.T, engine string) []*Node {
 
 // A member that bootstrapped a single-member cluster knows no peers. If it has lost its data, requests from
 // the members that joined it reveal that.
-func TestEmptyFirstMemberHearsOthers(t *testing.T) {
+func TestEmptyFirstMemberDetectsDataLoss(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
-		nodes := grown(t, engine)
-		lose(t, nodes[0])
-		empty, err := Start(t.Context(), *nodes[0].c)
+		nodes := startGrownCluster(t, engine)
+		stopAndWipe(t, nodes[0])
+		empty, err := Start(t.Context(), *nodes[0].cfg)
 		if err == nil { // on a busy machine, their requests arrive after the start
 			ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 			defer cancel()
 			err = empty.Wait(ctx)
 			_ = empty.Stop(ctx) // it has failed
 		}
-		wantEmpty(t, err)
+		wantDataLostError(t, err)
 	})
 }
 
 // If its peers are down, such a member bootstraps again. Their requests stop it later, even after further
 // restarts.
-func TestEmptyFirstMemberHearsOthersLater(t *testing.T) {
+func TestEmptyFirstMemberDetectsDataLossLater(t *testing.T) {
 	t.Parallel()
-	nodes := grown(t, "memory")
+	nodes := startGrownCluster(t, "memory")
 	for _, n := range nodes[1:] {
 		if err := n.Stop(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	lose(t, nodes[0])
-	again := startReady(t, *nodes[0].c)[0]
+	stopAndWipe(t, nodes[0])
+	again := startReady(t, *nodes[0].cfg)[0]
 	if err := again.Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	again = startReady(t, *nodes[0].c)[0]
-	other, err := Start(t.Context(), *nodes[1].c)
+	again = startReady(t, *nodes[0].cfg)[0]
+	other, err := Start(t.Context(), *nodes[1].cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = other.Stop(context.Background()) }()
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()
-	wantEmpty(t, again.Wait(ctx))
+	wantDataLostError(t, again.Wait(ctx))
 	_ = again.Stop(ctx) // it has failed
-	_, err = Start(ctx, *again.c)
-	wantEmpty(t, err)
+	_, err = Start(ctx, *again.cfg)
+	wantDataLostError(t, err)
 }
 
 // The peers may have moved since the member was configured. They contact it from their new addresses.
@@ -178,7 +178,7 @@ func TestEmptyMemberFindsMovedPeer(t *testing.T) {
 		t.Fatal(err)
 	}
 	startReady(t, moved)
-	lose(t, nodes[1])
+	stopAndWipe(t, nodes[1])
 	if err := nodes[0].Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -189,7 +189,7 @@ func TestEmptyMemberFindsMovedPeer(t *testing.T) {
 		defer cancel()
 		err = empty.Wait(ctx)
 	}
-	wantEmpty(t, err)
+	wantDataLostError(t, err)
 }
 
 // Someone has wiped a member's data to get a fresh copy, but has kept its marker.
@@ -209,23 +209,23 @@ func TestMemberWithNothingButItsMarker(t *testing.T) {
 	if err == nil {
 		_ = empty.Stop(context.Background())
 	}
-	wantEmpty(t, err)
+	wantDataLostError(t, err)
 }
 
 // A member joined and was stopped before it received its initial state. Its configuration names no other
 // member that could send it.
-func TestMemberWithoutStateNamesNobody(t *testing.T) {
+func TestMemberWithoutStateOrPeers(t *testing.T) {
 	t.Parallel()
 	c := memoryConfig(t)
 	d, err := datadir.Open(disk.OS(), c.DataDir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(d.Write(datadir.Marker{Format: int(state.FirstLevel), Engine: config.EngineMemory, ClusterID: "1", MemberID: "1", Ready: true, Starts: 1}), d.Close()); err != nil {
+	if err := errors.Join(d.WriteMarker(datadir.Marker{Format: int(state.FirstLevel), Engine: config.EngineMemory, ClusterID: "1", MemberID: "1", Ready: true, Starts: 1}), d.Close()); err != nil {
 		t.Fatal(err)
 	}
-	var coded *exit.Error
-	if _, err := Start(t.Context(), c); !errors.As(err, &coded) || coded.Code != exit.Empty {
+	var exitErr *exit.Error
+	if _, err := Start(t.Context(), c); !errors.As(err, &exitErr) || exitErr.Code != exit.DataLost {
 		t.Errorf("the start ends with %v", err)
 	}
 }
@@ -259,7 +259,7 @@ func TestRestoredMemberDoesNotForce(t *testing.T) {
 	if n := len(restored.host.Machine().Members()); n != 3 {
 		t.Errorf("after its first start, the cluster has %d members", n)
 	}
-	if m := restored.dir.Marker(); forces(restored.c, m) {
+	if m := restored.dir.Marker(); shouldForceNewCluster(restored.cfg, m) {
 		t.Errorf("the next start forces a new cluster; the marker is %+v", m)
 	}
 }
@@ -271,9 +271,9 @@ func TestEmptyMemberIsANewIncarnation(t *testing.T) {
 	c := threeConfigs(t)[0]
 	c.InitialCluster = ""
 	first := startReady(t, c)[0]
-	lose(t, first)
+	stopAndWipe(t, first)
 	second := startReady(t, c)[0]
-	lose(t, second)
+	stopAndWipe(t, second)
 	if i := first.dir.Marker().Incarnation(); i == second.dir.Marker().Incarnation() {
 		t.Errorf("the member proposes as %x again", i)
 	}
@@ -294,7 +294,7 @@ func TestIncarnationAfterAnOlderVersion(t *testing.T) {
 	}
 	older := d.Marker()
 	older.Epoch = 0
-	if err := errors.Join(d.Write(older), d.Close()); err != nil {
+	if err := errors.Join(d.WriteMarker(older), d.Close()); err != nil {
 		t.Fatal(err)
 	}
 	if m := startReady(t, c)[0].dir.Marker(); m.Epoch == 0 || m.Starts != older.Starts+1 {
@@ -304,18 +304,18 @@ func TestIncarnationAfterAnOlderVersion(t *testing.T) {
 
 // A request from an unknown member may arrive late. The receiver then stops and keeps its data. Only an
 // administrator can decide that this data is correct.
-func TestCallOfUnknownMember(t *testing.T) {
+func TestRequestFromUnknownMember(t *testing.T) {
 	t.Parallel()
 	c := threeConfigs(t)[0]
 	c.InitialCluster = ""
 	n := startReady(t, c)[0]
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()
-	n.noteCaller(0xabc, []string{"http://127.0.0.1:1"})
-	wantEmpty(t, n.Wait(ctx))
+	n.recordPeerRequest(0xabc, []string{"http://127.0.0.1:1"})
+	wantDataLostError(t, n.Wait(ctx))
 	_ = n.Stop(ctx) // it has failed
 	_, err := Start(ctx, c)
-	wantEmpty(t, err)
+	wantDataLostError(t, err)
 	c.ForceNewCluster = true
 	n = startReady(t, c)[0]
 	if err := n.Stop(ctx); err != nil {
@@ -326,7 +326,7 @@ func TestCallOfUnknownMember(t *testing.T) {
 }
 
 // A member's first request may arrive after the member was removed. It must not stop the receiver.
-func TestCallOfRemovedMember(t *testing.T) {
+func TestRequestFromRemovedMember(t *testing.T) {
 	t.Parallel()
 	c := threeConfigs(t)[0]
 	c.InitialCluster = ""
@@ -339,7 +339,7 @@ func TestCallOfRemovedMember(t *testing.T) {
 	if _, err := client.MemberRemove(t.Context(), added.Member.ID); err != nil {
 		t.Fatal(err)
 	}
-	n.noteCaller(added.Member.ID, added.Member.PeerURLs)
+	n.recordPeerRequest(added.Member.ID, added.Member.PeerURLs)
 	if err := n.host.Err(); err != nil {
 		t.Errorf("the only member stops: %v", err)
 	}
@@ -347,7 +347,7 @@ func TestCallOfRemovedMember(t *testing.T) {
 
 // The first of two voters cannot reach the second, which was started with a wrong address. No quorum could
 // remove the second voter, so it may restart with an empty data directory.
-func TestSecondVoterBeginsAgain(t *testing.T) {
+func TestSecondVoterRejoinsEmpty(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
 	second := configs[1]
@@ -364,8 +364,8 @@ func TestSecondVoterBeginsAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the second voter calls the first one", func() bool { return first.callers.has(added.Member.ID) })
-	lose(t, unreachable)
+	until(t, "the second voter calls the first one", func() bool { return first.seenPeers.has(added.Member.ID) })
+	stopAndWipe(t, unreachable)
 	startReady(t, second)
 }
 
@@ -397,6 +397,6 @@ func TestLearnerThatLostItsData(t *testing.T) {
 		t.Errorf("a learner that never had anything: %v", err)
 	}
 	hear(5)
-	wantEmpty(t, n.Wait(t.Context()))
+	wantDataLostError(t, n.Wait(t.Context()))
 	_ = n.Stop(t.Context()) // it has failed
 }

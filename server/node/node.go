@@ -29,55 +29,55 @@ import (
 
 const (
 	// leaderTransferTimeout limits the leadership transfer during shutdown.
-	handOverTimeout = 2 * time.Second
+	leaderTransferTimeout = 2 * time.Second
 	// A stopping leader keeps running as a follower for forwardingHeartbeats heartbeat intervals, so that it
 	// can forward in-flight requests to the new leader.
-	passOnHeartbeats = 3
+	forwardingHeartbeats = 3
 	// drainTimeout is how long Stop waits for in-flight requests.
 	drainTimeout = 2 * time.Second
 	// leaderWaitElections is the number of election timeouts that Start waits for a leader before it serves
 	// clients without one.
-	readyElections = 3
+	leaderWaitElections = 3
 )
 
 // Node is a running member.
 type Node struct {
-	c             *config.Config
-	shares        *sizing.Shares
+	cfg           *config.Config
+	budgets       *sizing.Budgets
 	metrics       *metrics.Metrics
 	dir           *datadir.Dir
 	storage       *storage.Storage
 	machine       *state.Machine // as opened at startup; host has the current state machine
 	hub           *watch.Hub
-	host          *driver.Host
+	host          *driver.Driver
 	groups        *driver.Groups // the hosts of all groups
 	groupsChanged chan struct{}
 	// tickStart is when the first group started ticking.
-	ticking time.Time
-	peers   *peer.Transport
-	servers *listen.Servers
+	tickStart time.Time
+	peers     *peer.Transport
+	servers   *listen.Servers
 	// newIdentity is this member's identity in a newly bootstrapped cluster. It is set only on a first start.
-	newcomer *discovery.Identity
-	callers  callers
+	newIdentity *discovery.Identity
+	seenPeers   seenPeers
 
 	// background tracks the goroutines that run until cancel is called: publish and the periodic tasks.
 	background sync.WaitGroup
 	cancel     context.CancelFunc
 	removed    chan struct{}
 	ready      chan struct{}
-	stop       sync.Once
+	stopOnce   sync.Once
 	stopErr    error
 }
 
 // newNode returns a Node that has not opened anything yet.
 func newNode(c *config.Config) *Node {
-	return &Node{c: c, shares: sizing.New(c), metrics: metrics.New()}
+	return &Node{cfg: c, budgets: sizing.New(c), metrics: metrics.New()}
 }
 
 // attachDataDir takes ownership of a data directory. The storage is not opened yet.
-func (n *Node) useDir(dir *datadir.Dir) {
+func (n *Node) attachDataDir(dir *datadir.Dir) {
 	n.dir = dir
-	n.storage = storage.New(dir, storage.Options{Config: n.c, Shares: n.shares, Metrics: n.metrics, EngineBudget: rocksdb.NewBudget(), Opener: n.openerFor})
+	n.storage = storage.New(dir, storage.Options{Config: n.cfg, Budgets: n.budgets, Metrics: n.metrics, EngineBudget: rocksdb.NewBudget(), WrapOpener: n.wrapOpener})
 }
 
 // Start starts a member and returns once it is serving clients. The context applies only to startup.
@@ -89,8 +89,8 @@ func Start(ctx context.Context, c config.Config) (*Node, error) {
 	if err != nil {
 		return nil, &exit.Error{Code: exit.Usage, Err: err}
 	}
-	c.Describe(rpc.Version, rpc.EtcdVersion)
-	t.Dialer.From = c.LocalAddress()
+	c.LogStartup(rpc.Version, rpc.EtcdVersion)
+	t.Dialer.SourceIP = c.LocalAddress()
 	n := newNode(&c)
 	n.removed, n.ready, n.groupsChanged = make(chan struct{}), make(chan struct{}), make(chan struct{}, 1)
 	if err := n.start(ctx, t); err != nil {
@@ -101,42 +101,42 @@ func Start(ctx context.Context, c config.Config) (*Node, error) {
 
 func (n *Node) start(ctx context.Context, t listen.TLS) (err error) {
 	// Listen first, so that an address in use is reported before anything is written.
-	if n.servers, err = listen.Open(n.c, t); err != nil {
+	if n.servers, err = listen.Open(n.cfg, t); err != nil {
 		return err
 	}
-	dir, err := datadir.Open(disk.OS(), n.c.DataDir)
+	dir, err := datadir.Open(disk.OS(), n.cfg.DataDir)
 	if err != nil {
 		return err
 	}
-	n.useDir(dir)
-	n.shares.FindVolume()
-	n.shares.FitQuota()
+	n.attachDataDir(dir)
+	n.budgets.DetectVolumeSize()
+	n.budgets.FitQuota()
 	if err := n.recover(ctx, t.Dialer); err != nil {
 		return err
 	}
 	if err := n.startHost(ctx, t.Dialer); err != nil {
 		return err
 	}
-	if err := n.defragmentAll(); err != nil {
+	if err := n.defragmentAllGroups(); err != nil {
 		return err
 	}
 	background, cancel := context.WithCancel(context.Background())
 	n.cancel = cancel
 	n.background.Go(func() { n.publish(background) })
 	err = n.serve(t, func() {
-		if n.newcomer != nil {
+		if n.newIdentity != nil {
 			n.background.Go(func() { n.admitSelf(background, t.Dialer) })
 		}
-		n.untilReady(ctx)
+		n.waitUntilReady(ctx)
 	})
 	if err != nil {
 		return err
 	}
-	var coded *exit.Error
-	if errors.As(n.host.Err(), &coded) {
-		return coded // for example, the data directory is empty but the member has run before
+	var exitErr *exit.Error
+	if errors.As(n.host.Err(), &exitErr) {
+		return exitErr // for example, the data directory is empty but the member has run before
 	}
-	for _, run := range []func(context.Context){n.runCompaction, n.runGiveBack, n.runNoSpace, n.runVersion, n.runCorruption, n.runImports, n.runGroups, n.runGroupCount, n.runCallers} {
+	for _, run := range []func(context.Context){n.runAutoCompaction, n.runAutoDefrag, n.runNoSpaceAlarm, n.reconcileClusterVersion, n.runCorruptionChecks, n.runKeyspaceCleanup, n.openAddedGroups, n.reconcileGroupCount, n.checkEarlyPeers} {
 		n.background.Go(func() { run(background) })
 	}
 	return nil
@@ -144,13 +144,13 @@ func (n *Node) start(ctx context.Context, t listen.TLS) (err error) {
 
 // waitUntilReady returns when client requests may be served: either the member is ready, or it has had no
 // leader for so long that clients should get an error.
-func (n *Node) untilReady(ctx context.Context) {
-	patience := time.NewTimer(readyElections * time.Duration(n.c.ElectionMillis) * time.Millisecond)
-	defer patience.Stop()
+func (n *Node) waitUntilReady(ctx context.Context) {
+	timeout := time.NewTimer(leaderWaitElections * time.Duration(n.cfg.ElectionMillis) * time.Millisecond)
+	defer timeout.Stop()
 	select {
 	case <-n.ready:
-	case <-patience.C:
-		n.c.Logger.Warn("no leader yet; requests will fail until a leader is elected")
+	case <-timeout.C:
+		n.cfg.Logger.Warn("no leader yet; requests will fail until a leader is elected")
 	case <-n.host.Done():
 	case <-n.removed:
 	case <-ctx.Done():
@@ -164,60 +164,60 @@ func (n *Node) startHost(ctx context.Context, dialer peer.Dialer) error {
 	}
 	var contacts map[uint64][]string
 	if index, _ := n.machine.Applied(); index == 0 {
-		if contacts, err = discovery.Contacts(ctx, n.c, dialer, n.dir.Marker()); err != nil {
+		if contacts, err = discovery.FetchPeerURLs(ctx, n.cfg, dialer, n.dir.Marker()); err != nil {
 			return err
 		}
 	}
-	n.hub = watch.NewHub(n.machine.KV(), n.shares.WatchOptions())
+	n.hub = watch.NewHub(n.machine.KV(), n.budgets.WatchOptions())
 	n.groups = driver.NewGroups(n.openGroup)
 	if n.host, err = driver.New(n.hostConfig(state.FirstGroup, n.storage.First.Engines, n.machine, n.hub)); err != nil {
 		return err
 	}
-	n.storage.First.HandTo(n.host)
-	n.metrics.AddMember(member, n.groups, n.c.Features)
+	n.storage.First.SetHost(n.host)
+	n.metrics.AddMember(member, n.groups, n.cfg.Features)
 	n.peers = peer.New(peer.Config{
-		ID: member, ClusterID: cluster, URLs: config.URLStrings(n.c.AdvertisePeerURLs), Dialer: dialer, Handler: peerHandler{n.groups, n.host, n}, Logger: n.c.Logger, Observer: n.metrics.Peers,
-		OnOtherData: n.noteCaller, // this member may have lost its restored data
+		ID: member, ClusterID: cluster, URLs: config.URLStrings(n.cfg.AdvertisePeerURLs), Dialer: dialer, Handler: peerHandler{n.groups, n.host, n}, Logger: n.cfg.Logger, Observer: n.metrics.Peers,
+		OnRestoreMismatch: n.recordPeerRequest, // this member may have lost its restored data
 	})
-	silent := corruption.Silent{}
-	if n.newcomer == nil { // a new member has no data to compare
-		if err := n.checkInitial(ctx, silent); err != nil {
+	unresponsive := corruption.UnresponsivePeers{}
+	if n.newIdentity == nil { // a new member has no data to compare
+		if err := n.runInitialCorruptCheck(ctx, unresponsive); err != nil {
 			return err
 		}
 	}
-	n.ticking = time.Now()
+	n.tickStart = time.Now()
 	n.host.Start(n.peers, contacts)
 	if err := n.groups.OpenMissing(); err != nil {
 		return err
 	}
-	return n.checkInitialGroups(ctx, silent)
+	return n.runInitialCorruptCheckForGroups(ctx, unresponsive)
 }
 
 // hostConfig returns the configuration for a group's host.
 func (n *Node) hostConfig(id state.GroupID, engines *replica.Engines, m *state.Machine, hub *watch.Hub) driver.Config {
 	marker := n.dir.Marker()
 	cluster, member, _ := marker.IDs() // already validated during startup
-	heartbeat := time.Duration(n.c.HeartbeatMillis) * time.Millisecond
-	election := time.Duration(n.c.ElectionMillis) * time.Millisecond
-	groups := 1 + len(n.storage.Home().Groups())
+	heartbeat := time.Duration(n.cfg.HeartbeatMillis) * time.Millisecond
+	election := time.Duration(n.cfg.ElectionMillis) * time.Millisecond
+	groups := 1 + len(n.storage.FirstMachine().Groups())
 	noVoteTerm := marker.NoVoteTerm
 	if id != state.FirstGroup {
 		noVoteTerm = 0 // the other groups have their own terms and no admission check
 	}
 	return driver.Config{
 		ID: member, ClusterID: cluster, Group: id, Groups: n.groups, Incarnation: marker.Incarnation(),
-		Newcomer: id == state.FirstGroup && n.newcomer != nil, NoVoteTerm: noVoteTerm,
-		Log: n.storage.Log, Engines: engines, Machine: m, Hub: hub, Logger: n.c.Logger, Observer: n.metrics.Host,
+		NeedsAdmission: id == state.FirstGroup && n.newIdentity != nil, NoVoteTerm: noVoteTerm,
+		Log: n.storage.Log, Engines: engines, Machine: m, Hub: hub, Logger: n.cfg.Logger, Observer: n.metrics.Host,
 		TickInterval: heartbeat, ElectionTicks: int(election / heartbeat),
-		PreVote: n.c.PreVote, InitialElectionTickAdvance: n.c.ElectionTickAdvance,
-		SnapshotEntries: n.c.SnapshotCount, CatchUpEntries: n.c.SnapshotCatchUp, LogLimits: n.shares.LogLimits(groups),
-		StrictReconfigCheck: n.c.StrictReconfigCheck, MaxLearners: n.c.LearnerLimit(),
-		WarnApplyAfter: n.c.WarnApplyAfter, MaxPendingBytes: n.shares.PendingBytes(groups),
-		RequestTimeout: n.c.RequestTimeout(),
-		CheckRoom:      n.shares.CheckRoom,
-		QuotaBytes:     n.shares.QuotaBytes,
-		LogRoom:        func() int64 { return n.shares.LogRoom(n.storage.Log.SizeBytes()) },
-		OnGroups: func() {
+		PreVote: n.cfg.PreVote, InitialElectionTickAdvance: n.cfg.ElectionTickAdvance,
+		SnapshotEntries: n.cfg.SnapshotCount, CatchUpEntries: n.cfg.SnapshotCatchUp, LogLimits: n.budgets.LogLimits(groups),
+		StrictReconfigCheck: n.cfg.StrictReconfigCheck, MaxLearners: n.cfg.LearnerLimit(),
+		SlowApplyThreshold: n.cfg.WarnApplyAfter, MaxPendingBytes: n.budgets.PendingBytes(groups),
+		RequestTimeout:   n.cfg.RequestTimeout(),
+		CheckFreeSpace:   n.budgets.CheckFreeSpace,
+		QuotaBytes:       n.budgets.QuotaBytes,
+		WALHeadroomBytes: func() int64 { return n.budgets.LogHeadroom(n.storage.Log.SizeBytes()) },
+		OnGroupAdded: func() {
 			select {
 			case n.groupsChanged <- struct{}{}:
 			default: // openAddedGroups already has a notification pending
@@ -250,7 +250,7 @@ func (n *Node) Wait(ctx context.Context) error {
 // Stop transfers leadership, drains in-flight requests and closes everything. It returns all errors that
 // occurred; later calls return the same result.
 func (n *Node) Stop(ctx context.Context) error {
-	n.stop.Do(func() { n.stopErr = n.shutDown(ctx) })
+	n.stopOnce.Do(func() { n.stopErr = n.shutDown(ctx) })
 	return n.stopErr
 }
 
@@ -258,16 +258,16 @@ func (n *Node) shutDown(ctx context.Context) error {
 	if n.cancel != nil {
 		n.cancel()
 	}
-	handedOver, at := n.handOver(ctx), time.Now()
+	transferred, at := n.transferLeadership(ctx), time.Now()
 	if n.servers != nil {
 		n.servers.Drain(drainTimeout)
 	}
 	// In the meantime, leader balancing may have made this member the leader of a group again.
-	for limit := time.Now().Add(handOverTimeout); at.Before(limit); {
-		if handedOver {
-			time.Sleep(time.Until(at.Add(passOnHeartbeats * time.Duration(n.c.HeartbeatMillis) * time.Millisecond)))
+	for deadline := time.Now().Add(leaderTransferTimeout); at.Before(deadline); {
+		if transferred {
+			time.Sleep(time.Until(at.Add(forwardingHeartbeats * time.Duration(n.cfg.HeartbeatMillis) * time.Millisecond)))
 		}
-		if handedOver, at = n.handOver(ctx), time.Now(); !handedOver {
+		if transferred, at = n.transferLeadership(ctx), time.Now(); !transferred {
 			break
 		}
 	}
@@ -297,27 +297,27 @@ func (n *Node) shutDown(ctx context.Context) error {
 
 // transferLeadership transfers the leadership of every group that this member leads, and reports whether any
 // transfer succeeded.
-func (n *Node) handOver(ctx context.Context) bool {
+func (n *Node) transferLeadership(ctx context.Context) bool {
 	if n.groups == nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
+	ctx, cancel := context.WithTimeout(ctx, leaderTransferTimeout)
 	defer cancel()
-	var all sync.WaitGroup
-	var taken atomic.Bool
+	var wg sync.WaitGroup
+	var transferred atomic.Bool
 	for _, h := range n.groups.All() {
 		if h.Err() != nil || !h.Status().IsLeader() {
 			continue
 		}
-		all.Go(func() {
-			if err := h.HandOver(ctx); err != nil {
-				n.c.Logger.Warn("failed to transfer leadership", "error", err)
+		wg.Go(func() {
+			if err := h.TransferLeadership(ctx); err != nil {
+				n.cfg.Logger.Warn("failed to transfer leadership", "error", err)
 			}
 			if !h.Status().IsLeader() {
-				taken.Store(true)
+				transferred.Store(true)
 			}
 		})
 	}
-	all.Wait()
-	return taken.Load()
+	wg.Wait()
+	return transferred.Load()
 }

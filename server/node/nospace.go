@@ -15,12 +15,12 @@ import (
 )
 
 // quotaCheckInterval is how often a member compares its data size with the quota.
-const fullnessInterval = 200 * time.Millisecond
+const quotaCheckInterval = 200 * time.Millisecond
 
 // quotaMonitor decides when a member raises its own NOSPACE alarm. Clients may write through other members,
 // which check only their own data and may have larger volumes. This is also the only check that covers all
 // keyspaces of all groups.
-type fullness struct {
+type quotaMonitor struct {
 	quotaBytes int64
 	// rowBytes is the total size of all rows at the previous check. If it has not grown, there are no writes
 	// to reject.
@@ -29,53 +29,53 @@ type fullness struct {
 
 // shouldRaiseAlarm reports whether to raise the NOSPACE alarm. countedBytes is the size that counts toward
 // the quota, and rowBytes is the total size of all rows.
-func (f *fullness) reached(countedBytes, rowBytes int64, alarmed bool) bool {
+func (f *quotaMonitor) shouldRaiseAlarm(countedBytes, rowBytes int64, alarmed bool) bool {
 	grown := rowBytes > f.rowBytes
 	f.rowBytes = rowBytes
 	return grown && countedBytes >= f.quotaBytes && !alarmed
 }
 
-func (n *Node) runNoSpace(ctx context.Context) {
-	f := fullness{quotaBytes: n.shares.QuotaBytes(), rowBytes: rowBytesOf(n.sizes())}
-	tick := time.NewTicker(fullnessInterval)
+func (n *Node) runNoSpaceAlarm(ctx context.Context) {
+	f := quotaMonitor{quotaBytes: n.budgets.QuotaBytes(), rowBytes: totalRowBytes(n.groupSizes())}
+	tick := time.NewTicker(quotaCheckInterval)
 	defer tick.Stop()
-	for n.next(ctx, tick) {
+	for n.waitForTick(ctx, tick) {
 		if err := n.groups.AbortCopiesIfFull(ctx); err != nil {
-			n.c.Logger.Debug("failed to abort a keyspace copy that exceeds the available space", "error", err)
+			n.cfg.Logger.Debug("failed to abort a keyspace copy that exceeds the available space", "error", err)
 		}
 		m := n.host.Machine()
-		if f.quotaBytes >= 0 && f.reached(m.Size().CountedBytes(), rowBytesOf(n.sizes()), m.HasAlarm(pb.AlarmType_NOSPACE)) {
+		if f.quotaBytes >= 0 && f.shouldRaiseAlarm(m.Size().CountedBytes(), totalRowBytes(n.groupSizes()), m.HasAlarm(pb.AlarmType_NOSPACE)) {
 			id := n.host.Status().ID
-			n.c.Logger.Warn("this member's data has reached the quota", "member", fmt.Sprintf("%x", id), "quota-backend-bytes", n.shares.QuotaBytes())
-			n.setNoSpace(ctx, n.host, id, pb.AlarmRequest_ACTIVATE)
+			n.cfg.Logger.Warn("this member's data has reached the quota", "member", fmt.Sprintf("%x", id), "quota-backend-bytes", n.budgets.QuotaBytes())
+			n.proposeNoSpaceAlarm(ctx, n.host, id, pb.AlarmRequest_ACTIVATE)
 		}
-		for _, h := range n.furtherGroups() {
-			n.followNoSpace(ctx, h)
+		for _, h := range n.additionalGroups() {
+			n.mirrorNoSpaceAlarms(ctx, h)
 		}
 	}
 }
 
 // mirrorNoSpaceAlarms copies the first group's NOSPACE alarms to another group, if this member leads that
 // group. A keyspace rejects puts based on the alarms of its own group.
-func (n *Node) followNoSpace(ctx context.Context, h *driver.Host) {
+func (n *Node) mirrorNoSpaceAlarms(ctx context.Context, h *driver.Driver) {
 	if !h.Status().IsLeader() {
 		return
 	}
-	wanted, there := fullMembers(n.host.Machine()), fullMembers(h.Machine())
-	for _, id := range wanted {
-		if !slices.Contains(there, id) {
-			n.setNoSpace(ctx, h, id, pb.AlarmRequest_ACTIVATE)
+	desired, actual := membersWithNoSpaceAlarm(n.host.Machine()), membersWithNoSpaceAlarm(h.Machine())
+	for _, id := range desired {
+		if !slices.Contains(actual, id) {
+			n.proposeNoSpaceAlarm(ctx, h, id, pb.AlarmRequest_ACTIVATE)
 		}
 	}
-	for _, id := range there {
-		if !slices.Contains(wanted, id) {
-			n.setNoSpace(ctx, h, id, pb.AlarmRequest_DEACTIVATE)
+	for _, id := range actual {
+		if !slices.Contains(desired, id) {
+			n.proposeNoSpaceAlarm(ctx, h, id, pb.AlarmRequest_DEACTIVATE)
 		}
 	}
 }
 
 // membersWithNoSpaceAlarm returns the members for which a group has an active NOSPACE alarm.
-func fullMembers(m *state.Machine) (ids []uint64) {
+func membersWithNoSpaceAlarm(m *state.Machine) (ids []uint64) {
 	for _, a := range m.Alarms() {
 		if a.Alarm == pb.AlarmType_NOSPACE {
 			ids = append(ids, a.MemberID)
@@ -84,14 +84,14 @@ func fullMembers(m *state.Machine) (ids []uint64) {
 	return ids
 }
 
-func (n *Node) setNoSpace(ctx context.Context, h *driver.Host, member uint64, do pb.AlarmRequest_AlarmAction) {
-	body, err := proto.Marshal(&pb.AlarmRequest{Action: do, MemberID: member, Alarm: pb.AlarmType_NOSPACE})
+func (n *Node) proposeNoSpaceAlarm(ctx context.Context, h *driver.Driver, member uint64, action pb.AlarmRequest_AlarmAction) {
+	body, err := proto.Marshal(&pb.AlarmRequest{Action: action, MemberID: member, Alarm: pb.AlarmType_NOSPACE})
 	if err == nil {
 		var r state.Result
 		r, _, err = h.Propose(ctx, state.Command{Kind: state.KindAlarm, Body: body})
 		err = errors.Join(err, r.Err)
 	}
 	if err != nil && ctx.Err() == nil {
-		n.c.Logger.Warn("failed to update the NOSPACE alarm", "group", h.Machine().Group(), "change", do.String(), "error", err)
+		n.cfg.Logger.Warn("failed to update the NOSPACE alarm", "group", h.Machine().Group(), "change", action.String(), "error", err)
 	}
 }

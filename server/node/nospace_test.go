@@ -12,7 +12,7 @@ import (
 
 // Even if clients write through other members, a member detects that its own data has reached the quota. It
 // reports that once, and only while the data grows.
-func TestFullness(t *testing.T) {
+func TestQuotaMonitor(t *testing.T) {
 	e, err := memory.Opener{}.Open(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -34,9 +34,9 @@ func TestFullness(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	f := fullness{quotaBytes: 1 << 20}
+	f := quotaMonitor{quotaBytes: 1 << 20}
 	reached := func() bool {
-		return f.reached(m.Size().CountedBytes(), m.KV().RowBytes(), m.HasAlarm(pb.AlarmType_NOSPACE))
+		return f.shouldRaiseAlarm(m.Size().CountedBytes(), m.KV().RowBytes(), m.HasAlarm(pb.AlarmType_NOSPACE))
 	}
 	put := &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 600<<10)}
 	if do(state.KindPut, put); reached() {

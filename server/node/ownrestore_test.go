@@ -53,7 +53,7 @@ func loginAt(t *testing.T, n *Node, host, user string) *clientv3.Client {
 }
 
 // enableAuth creates the users root and guest, who has no permissions, and enables authentication.
-func switchUsersOn(t *testing.T, c *clientv3.Client) {
+func enableAuth(t *testing.T, c *clientv3.Client) {
 	t.Helper()
 	_, err1 := c.UserAdd(t.Context(), "guest", "pw")
 	_, err2 := c.UserAdd(t.Context(), "root", "pw")
@@ -97,8 +97,8 @@ func TestClientsRestoreTheirKeyspace(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		switchUsersOn(t, admin)
-		switchUsersOn(t, a)
+		enableAuth(t, admin)
+		enableAuth(t, a)
 		root := loginAt(t, n, "a."+keyspaceDomain, "root")
 		watchers := int64(1)
 		restore := func(name string) *metastorepb.KeyspaceImportRequest {
@@ -146,7 +146,7 @@ func TestClientsRestoreTheirKeyspace(t *testing.T) {
 }
 
 // A tenant cannot get more space through a restore than through puts.
-func TestOwnRestoreKeepsTheQuota(t *testing.T) {
+func TestTenantRestoreRespectsQuota(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "large", "a")
 	large, a := clientFor(t, n, "large."+keyspaceDomain), clientFor(t, n, "a."+keyspaceDomain)
@@ -170,7 +170,7 @@ func TestOwnRestoreKeepsTheQuota(t *testing.T) {
 }
 
 // The uploads of many tenants together cannot fill a member.
-func TestOwnRestoresShareTheMembersQuota(t *testing.T) {
+func TestTenantRestoresShareMemberQuota(t *testing.T) {
 	t.Parallel()
 	c := defaultConfig(t)
 	c.KeyspaceDomain, c.QuotaBackendBytes = keyspaceDomain, 16<<20
@@ -238,7 +238,7 @@ func compactedAt(t *testing.T, rev uint64) []byte {
 
 // After a cluster restore, new keyspaces start above the revisions of all others, so a tenant must not be
 // able to exhaust the revision space. Its own backups are still accepted.
-func TestOwnRestoreLeavesRevisions(t *testing.T) {
+func TestTenantRestoreCannotExhaustRevisions(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a")
 	a := clientFor(t, n, "a."+keyspaceDomain)
@@ -261,7 +261,7 @@ func TestOwnRestoreLeavesRevisions(t *testing.T) {
 }
 
 // If a member stops while it restores a keyspace, the client can retry through another member.
-func TestOwnRestoreAfterOneThatNobodyEnded(t *testing.T) {
+func TestTenantRestoreAfterAbandonedRestore(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a")
 	a := clientFor(t, n, "a."+keyspaceDomain)

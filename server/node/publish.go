@@ -12,23 +12,23 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-const publishRetry = 100 * time.Millisecond
+const publishRetryInterval = 100 * time.Millisecond
 
 // publish proposes this member's name and client URLs, and sets the version and feature level of a new
 // cluster. It retries until the proposals are applied.
 func (n *Node) publish(ctx context.Context) {
 	select {
-	case <-n.host.BecomesCurrent(): // only now does this member know what it has already published
+	case <-n.host.CaughtUp(): // only now does this member know what it has already published
 	case <-n.host.Done():
 		return
 	case <-ctx.Done():
 		return
 	}
-	for !n.published() {
-		if err := n.proposeSelf(ctx); err != nil {
-			n.c.Logger.Debug("failed to publish this member's attributes; will retry", "error", err)
+	for !n.isPublished() {
+		if err := n.proposeAttributes(ctx); err != nil {
+			n.cfg.Logger.Debug("failed to publish this member's attributes; will retry", "error", err)
 		}
-		if n.published() {
+		if n.isPublished() {
 			break
 		}
 		select {
@@ -36,32 +36,32 @@ func (n *Node) publish(ctx context.Context) {
 			return
 		case <-n.host.Done():
 			return
-		case <-time.After(publishRetry):
+		case <-time.After(publishRetryInterval):
 		}
 	}
-	n.c.Logger.Info("published this member's name and client URLs to the cluster", "name", n.c.Name, "client-urls", config.URLStrings(n.c.AdvertiseClientURLs))
+	n.cfg.Logger.Info("published this member's name and client URLs to the cluster", "name", n.cfg.Name, "client-urls", config.URLStrings(n.cfg.AdvertiseClientURLs))
 	// The last founding member to start raises the feature level before it becomes ready, so that the first
 	// client of a new cluster has all features. The other members do not delay their readiness by querying a
 	// member that is not up.
 	settled := n.allStarted() && n.settleInitialLevel(ctx)
 	close(n.ready)
-	n.c.Logger.Info("ready to serve client requests")
+	n.cfg.Logger.Info("ready to serve client requests")
 	tick := time.NewTicker(initialLevelInterval)
 	defer tick.Stop()
-	for !settled && n.next(ctx, tick) {
+	for !settled && n.waitForTick(ctx, tick) {
 		settled = n.settleInitialLevel(ctx)
 	}
 }
 
-func (n *Node) published() bool {
+func (n *Node) isPublished() bool {
 	m := n.host.Machine()
 	self, ok := m.Member(n.host.Status().ID)
-	return ok && self.Name == n.c.Name && slices.Equal(self.ClientURLs, config.URLStrings(n.c.AdvertiseClientURLs)) && m.ClusterVersion() != ""
+	return ok && self.Name == n.cfg.Name && slices.Equal(self.ClientURLs, config.URLStrings(n.cfg.AdvertiseClientURLs)) && m.ClusterVersion() != ""
 }
 
-func (n *Node) proposeSelf(ctx context.Context) error {
+func (n *Node) proposeAttributes(ctx context.Context) error {
 	body, err := proto.Marshal(&pb.Member{
-		ID: n.host.Status().ID, Name: n.c.Name, ClientURLs: config.URLStrings(n.c.AdvertiseClientURLs),
+		ID: n.host.Status().ID, Name: n.cfg.Name, ClientURLs: config.URLStrings(n.cfg.AdvertiseClientURLs),
 	})
 	if err != nil {
 		return err
@@ -70,7 +70,7 @@ func (n *Node) proposeSelf(ctx context.Context) error {
 		return err
 	}
 	if n.host.Machine().ClusterVersion() == "" {
-		return n.setVersion(ctx, wantedVersion(n.host.Machine()))
+		return n.setClusterVersion(ctx, desiredClusterVersion(n.host.Machine()))
 	}
 	return nil
 }

@@ -68,19 +68,19 @@ func memoryConfig(t *testing.T) config.Config {
 }
 
 // After an interrupted restore, no member starts on the data directory, but another restore succeeds.
-func TestRestoreCutOff(t *testing.T) {
+func TestInterruptedRestore(t *testing.T) {
 	t.Parallel()
 	c, file := memoryConfig(t), emptySnapshot(t)
 	d, err := datadir.Open(disk.OS(), c.DataDir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = d.Write(datadir.Marker{Format: int(state.FirstLevel), Engine: config.EngineMemory, ClusterID: "1", MemberID: "1", Restoring: true})
+	err = d.WriteMarker(datadir.Marker{Format: int(state.FirstLevel), Engine: config.EngineMemory, ClusterID: "1", MemberID: "1", Restoring: true})
 	if err := errors.Join(err, os.Mkdir(filepath.Join(c.DataDir, "engine"), 0o700), d.Close()); err != nil {
 		t.Fatal(err)
 	}
-	var coded *exit.Error
-	if _, err := Start(t.Context(), c); !errors.As(err, &coded) || coded.Code != exit.Corrupt || !strings.Contains(err.Error(), "a restore into the data dir") {
+	var exitErr *exit.Error
+	if _, err := Start(t.Context(), c); !errors.As(err, &exitErr) || exitErr.Code != exit.Corrupt || !strings.Contains(err.Error(), "a restore into the data dir") {
 		t.Fatalf("a member starts on half a restore: %v", err)
 	}
 	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{File: file}); err != nil {
@@ -93,13 +93,13 @@ func TestRestoreCutOff(t *testing.T) {
 	if err := n.Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{File: file}); !errors.As(err, &coded) || coded.Code != exit.Foreign {
+	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{File: file}); !errors.As(err, &exitErr) || exitErr.Code != exit.WrongDataDir {
 		t.Errorf("a restore over a member's data: %v", err)
 	}
 }
 
 // A restore that is killed while it writes its first marker can be retried.
-func TestRestoreCutOffInItsMarker(t *testing.T) {
+func TestRestoreInterruptedWhileWritingMarker(t *testing.T) {
 	c, file := memoryConfig(t), emptySnapshot(t)
 	left := filepath.Join(c.DataDir, "MARKER.new")
 	if err := errors.Join(os.MkdirAll(c.DataDir, 0o700), os.WriteFile(left, []byte("{"), 0o600)); err != nil {
@@ -155,7 +155,7 @@ func TestTmpIsClearedAtStart(t *testing.T) {
 
 // A keyspace that is missing from a backup is recreated after the restore. Its clients watch from revisions
 // that it had before, and must get a compaction error instead of waiting for them.
-func TestKeyspaceThatTheBackupLacks(t *testing.T) {
+func TestKeyspaceMissingFromBackup(t *testing.T) {
 	t.Parallel()
 	file := emptySnapshot(t)
 	kept := storage.RestoredKeyspace{File: file, Info: state.KeyspaceInfo{ID: 1 << 17, Name: "kept"}}

@@ -19,7 +19,7 @@ import (
 func TestRestoredClusterIDDependsOnContent(t *testing.T) {
 	t.Parallel()
 	empty, leases := emptySnapshot(t), filepath.Join(t.TempDir(), "db")
-	if err := os.WriteFile(leases, databaseOf(t, manyLeases()), 0o600); err != nil {
+	if err := os.WriteFile(leases, etcdDatabase(t, manyLeases()), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	clusterID := func(t *testing.T, engine string, o storage.RestoreOptions) string {
@@ -81,12 +81,12 @@ func TestEmptyFirstMemberOfRestoredCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	startReady(t, second)
-	lose(t, restored)
+	stopAndWipe(t, restored)
 	empty, err := Start(ctx, first)
 	if err == nil { // on a busy machine, the requests arrive after the start
 		err = errors.Join(empty.Wait(ctx), empty.Stop(ctx))
 	}
-	wantEmpty(t, err)
+	wantDataLostError(t, err)
 }
 
 // An archiver treats a cluster that is younger than its last record as restored. Adding or restarting a

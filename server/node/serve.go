@@ -14,7 +14,7 @@ import (
 )
 
 // serve starts serving peers, and then clients once waitReady returns.
-func (n *Node) serve(t listen.TLS, await func()) error {
+func (n *Node) serve(t listen.TLS, waitReady func()) error {
 	options, err := n.rpcOptions(t)
 	if err != nil {
 		return err
@@ -24,64 +24,64 @@ func (n *Node) serve(t listen.TLS, await func()) error {
 		return err
 	}
 	peers := http.NewServeMux()
-	n.peers.Routes(peers)
+	n.peers.RegisterRoutes(peers)
 	peers.HandleFunc("GET "+peer.PathMembers, n.serveMembers)
 	peers.Handle("/version", api.HTTPHandler())
 	peers.Handle(httpapi.PathDowngrade, api.DowngradeHandler())
-	return n.servers.Serve(api, peers, n.groups.KeyspacesChanged, await)
+	return n.servers.Serve(api, peers, n.groups.KeyspacesChanged, waitReady)
 }
 
 func (n *Node) rpcOptions(t listen.TLS) (rpc.Options, error) {
-	users, err := n.authOptions()
+	authOpts, err := n.authOptions()
 	o := rpc.Options{
-		Auth:                 users,
-		TrustsClientsOf:      t.TrustsClientsOf,
-		Keyspaces:            keyspaces{n.groups},
-		KeyspaceDomains:      n.c.KeyspaceDomains(),
-		MaxRequestBytes:      int(n.c.MaxRequestBytes),
-		MaxTxnOps:            int(n.c.MaxTxnOps),
-		QuotaBytes:           n.c.QuotaBackendBytes,
-		RequestsBytes:        n.shares.RequestsBytes(),
-		ResponsesBytes:       n.shares.ResponsesBytes(),
-		AnswerBytes:          n.shares.AnswerBytes(),
-		MaxConcurrentStreams: n.c.MaxConcurrentStreams,
-		KeepAliveMinTime:     n.c.KeepAliveMinTime,
-		WarnRequestAfter:     n.c.WarnRequestAfter,
-		StopOnDefrag:         n.c.Features.Enabled(config.StopGRPCServiceOnDefrag),
-		Histograms:           n.c.Metrics == "extensive",
-		MinLeaseSeconds:      n.c.MinLeaseSeconds(),
-		LeaderLossTimeout:    3 * time.Duration(n.c.ElectionMillis) * time.Millisecond,
-		SnapshotDir:          n.dir.TmpPath(),
-		DataSinceMillis:      n.dir.Marker().SinceMillis,
-		Settings:             n.c.Settings(),
-		Registry:             n.metrics.Registry,
-		Logger:               n.c.Logger,
+		Auth:                  authOpts,
+		IsTrustedClientCA:     t.TrustsClientCA,
+		Keyspaces:             keyspaces{n.groups},
+		KeyspaceDomains:       n.cfg.KeyspaceDomains(),
+		MaxRequestBytes:       int(n.cfg.MaxRequestBytes),
+		MaxTxnOps:             int(n.cfg.MaxTxnOps),
+		QuotaBytes:            n.cfg.QuotaBackendBytes,
+		RequestBudgetBytes:    n.budgets.RequestsBytes(),
+		ResponseBudgetBytes:   n.budgets.ResponsesBytes(),
+		MaxWriteResponseBytes: n.budgets.MaxWriteResponseBytes(),
+		MaxConcurrentStreams:  n.cfg.MaxConcurrentStreams,
+		KeepAliveMinTime:      n.cfg.KeepAliveMinTime,
+		WarnRequestAfter:      n.cfg.WarnRequestAfter,
+		StopOnDefrag:          n.cfg.Features.Enabled(config.StopGRPCServiceOnDefrag),
+		Histograms:            n.cfg.Metrics == "extensive",
+		MinLeaseSeconds:       n.cfg.MinLeaseSeconds(),
+		LeaderLossTimeout:     3 * time.Duration(n.cfg.ElectionMillis) * time.Millisecond,
+		SnapshotDir:           n.dir.TmpPath(),
+		DataSinceMillis:       n.dir.Marker().SinceMillis,
+		Settings:              n.cfg.Settings(),
+		Registry:              n.metrics.Registry,
+		Logger:                n.cfg.Logger,
 	}
-	if n.c.AdminCAFile != "" {
+	if n.cfg.AdminCAFile != "" {
 		o.IsAdministrator = t.IsAdministrator
 	}
 	if o.KeepAliveMinTime <= 0 {
-		o.KeepAliveMinTime = pingsWithoutRule
+		o.KeepAliveMinTime = defaultKeepAliveMinTime
 	}
-	if n.c.KeepAliveInterval > 0 && n.c.KeepAliveTimeout > 0 {
-		o.KeepAliveInterval, o.KeepAliveTimeout = n.c.KeepAliveInterval, n.c.KeepAliveTimeout
+	if n.cfg.KeepAliveInterval > 0 && n.cfg.KeepAliveTimeout > 0 {
+		o.KeepAliveInterval, o.KeepAliveTimeout = n.cfg.KeepAliveInterval, n.cfg.KeepAliveTimeout
 	}
 	return o, err
 }
 
 // defaultKeepAliveMinTime is the minimum interval between a client's keepalive pings if none is configured.
 // As in etcd, it is gRPC's default.
-const pingsWithoutRule = 5 * time.Minute
+const defaultKeepAliveMinTime = 5 * time.Minute
 
 func (n *Node) authOptions() (rpc.AuthOptions, error) {
-	scheme, err := auth.ParseScheme(n.c.AuthToken)
+	scheme, err := auth.ParseScheme(n.cfg.AuthToken)
 	if err != nil {
 		return rpc.AuthOptions{}, fmt.Errorf("--auth-token: %w", err)
 	}
 	return rpc.AuthOptions{
-		Scheme: scheme, BcryptCost: int(min(n.c.BcryptCost, maxCost)), CertUsers: n.c.ClientTLS.ClientCertAuth,
+		Scheme: scheme, BcryptCost: int(min(n.cfg.BcryptCost, bcryptCostCap)), ClientCertAuth: n.cfg.ClientTLS.ClientCertAuth,
 	}, nil
 }
 
 // bcryptCostCap is higher than any valid bcrypt cost.
-const maxCost = 1000
+const bcryptCostCap = 1000

@@ -18,14 +18,14 @@ import (
 type groupEngine struct {
 	engine.Engine
 	// additionalGroups returns the hosts of the other groups. It is nil except in the first group's engine.
-	further func() []*driver.Host
+	additionalGroups func() []*driver.Driver
 	// rowBytes is the argument of the latest call to Size.
 	rowBytes atomic.Int64
 }
 
 type groupOpener struct {
 	engine.Opener
-	further func() []*driver.Host
+	additionalGroups func() []*driver.Driver
 }
 
 func (o groupOpener) Open(dir string) (engine.Engine, error) {
@@ -33,15 +33,15 @@ func (o groupOpener) Open(dir string) (engine.Engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &groupEngine{Engine: e, further: o.further}, nil
+	return &groupEngine{Engine: e, additionalGroups: o.additionalGroups}, nil
 }
 
 func (e *groupEngine) Size(rowBytes int64) engine.Size {
 	e.rowBytes.Store(rowBytes)
 	size := e.Engine.Size(rowBytes)
-	if e.further != nil {
-		for _, h := range e.further() {
-			size = together(size, h.Machine().Size(), e.InMemory())
+	if e.additionalGroups != nil {
+		for _, h := range e.additionalGroups() {
+			size = addSizes(size, h.Machine().Size(), e.InMemory())
 		}
 	}
 	return size
@@ -49,7 +49,7 @@ func (e *groupEngine) Size(rowBytes int64) engine.Size {
 
 // addSizes returns the combined size of two engines. On-disk engines share the volume's free space, so their
 // SpareBytes are not summed.
-func together(a, b engine.Size, inMemory bool) engine.Size {
+func addSizes(a, b engine.Size, inMemory bool) engine.Size {
 	sum := engine.Size{TotalBytes: a.TotalBytes + b.TotalBytes, UsedBytes: a.UsedBytes + b.UsedBytes, SpareBytes: a.SpareBytes + b.SpareBytes}
 	if !inMemory && a != (engine.Size{}) && b != (engine.Size{}) { // a closing engine reports a zero size
 		sum.SpareBytes = min(a.SpareBytes, b.SpareBytes)
@@ -58,16 +58,16 @@ func together(a, b engine.Size, inMemory bool) engine.Size {
 }
 
 // wrapOpener wraps a group's engine opener with corruption handling and combined size reporting.
-func (n *Node) openerFor(id state.GroupID, usual engine.Opener) engine.Opener {
-	o := groupOpener{Opener: engine.Guard(usual, n.dataDamaged)}
+func (n *Node) wrapOpener(id state.GroupID, base engine.Opener) engine.Opener {
+	o := groupOpener{Opener: engine.ReportCorruption(base, n.onDataCorruption)}
 	if id == state.FirstGroup {
-		o.further = n.furtherGroups
+		o.additionalGroups = n.additionalGroups
 	}
 	return o
 }
 
 // onDataCorruption stops a running member. During startup, Start receives the error directly.
-func (n *Node) dataDamaged(err error) {
+func (n *Node) onDataCorruption(err error) {
 	if n.host != nil {
 		n.host.Fail(err)
 	}
@@ -78,11 +78,11 @@ type groupSize struct {
 	engine.Size
 	// rowBytes is the total size of the rows of all keyspaces in the group.
 	rowBytes int64
-	host     *driver.Host
+	host     *driver.Driver
 }
 
 // additionalGroups returns the hosts of all groups except the first.
-func (n *Node) furtherGroups() []*driver.Host {
+func (n *Node) additionalGroups() []*driver.Driver {
 	if n.groups == nil || len(n.groups.All()) == 0 {
 		return nil // the groups have not been opened yet
 	}
@@ -90,22 +90,22 @@ func (n *Node) furtherGroups() []*driver.Host {
 }
 
 // groupSizes returns the size of each group, starting with the first group.
-func (n *Node) sizes() []groupSize {
+func (n *Node) groupSizes() []groupSize {
 	all := make([]groupSize, 0, 1)
 	for _, h := range n.groups.All() {
-		all = append(all, sizeOf(h))
+		all = append(all, measureGroup(h))
 	}
 	return all
 }
 
-func rowBytesOf(all []groupSize) (n int64) {
+func totalRowBytes(all []groupSize) (n int64) {
 	for _, s := range all {
 		n += s.rowBytes
 	}
 	return n
 }
 
-func sizeOf(h *driver.Host) groupSize {
+func measureGroup(h *driver.Driver) groupSize {
 	m := h.Machine()
 	e := m.Options().Engine.(*groupEngine)
 	m.Size() // updates e.rowBytes as a side effect
@@ -119,14 +119,14 @@ func (k keyspaces) GroupStatus() []replica.GroupStatus {
 	all := k.Groups.GroupStatus()
 	for i := range all {
 		if all[i].Group == state.FirstGroup {
-			all[i].SizeBytes = sizeOf(k.First()).UsedBytes
+			all[i].SizeBytes = measureGroup(k.First()).UsedBytes
 		}
 	}
 	return all
 }
 
 // sortByUnusedBytes sorts groups by unused space, in descending order.
-func byUnused(all []groupSize) {
+func sortByUnusedBytes(all []groupSize) {
 	slices.SortStableFunc(all, func(a, b groupSize) int {
 		return cmp.Compare(b.TotalBytes-b.UsedBytes, a.TotalBytes-a.UsedBytes)
 	})

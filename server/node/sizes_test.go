@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-func TestSizesTogether(t *testing.T) {
+func TestAddSizes(t *testing.T) {
 	a, b := engine.Size{TotalBytes: 100, UsedBytes: 50, SpareBytes: 30}, engine.Size{TotalBytes: 10, UsedBytes: 7, SpareBytes: 20}
 	for _, c := range []struct {
 		name     string
@@ -26,7 +26,7 @@ func TestSizesTogether(t *testing.T) {
 		{"on one disk there is only one room", b, false, engine.Size{TotalBytes: 110, UsedBytes: 57, SpareBytes: 20}},
 		{"one that is being closed", engine.Size{}, false, a},
 	} {
-		if got := together(a, c.b, c.inMemory); got != c.want {
+		if got := addSizes(a, c.b, c.inMemory); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
 		}
 	}
@@ -34,9 +34,9 @@ func TestSizesTogether(t *testing.T) {
 
 // The keyspaces of all groups count toward a member's quota. A full member rejects puts in all groups until
 // the alarm is disarmed.
-func TestQuotaIsOfAllGroups(t *testing.T) {
+func TestQuotaCoversAllGroups(t *testing.T) {
 	t.Parallel()
-	testQuotaIsOfAllGroups(t, func(t *testing.T, engine string) []config.Config {
+	testQuotaCoversAllGroups(t, func(t *testing.T, engine string) []config.Config {
 		c := defaultConfig(t)
 		c.StorageEngine, c.KeyspaceDomain = engine, keyspaceDomain
 		return []config.Config{c}
@@ -44,12 +44,12 @@ func TestQuotaIsOfAllGroups(t *testing.T) {
 }
 
 // TestSoakQuotaCoversAllGroups runs three members, each of which may raise the alarm.
-func TestSoakQuotaIsOfAllGroups(t *testing.T) {
+func TestSoakQuotaCoversAllGroups(t *testing.T) {
 	t.Parallel()
-	testQuotaIsOfAllGroups(t, engineConfigs)
+	testQuotaCoversAllGroups(t, engineConfigs)
 }
 
-func testQuotaIsOfAllGroups(t *testing.T, cluster func(t *testing.T, engine string) []config.Config) {
+func testQuotaCoversAllGroups(t *testing.T, cluster func(t *testing.T, engine string) []config.Config) {
 	eachEngine(t, func(t *testing.T, engine string) {
 		configs := cluster(t, engine)
 		for i := range configs {
@@ -62,7 +62,7 @@ func testQuotaIsOfAllGroups(t *testing.T, cluster func(t *testing.T, engine stri
 		var refusal error
 		for puts := 0; refusal == nil; puts++ { // each group alone stays far below the quota
 			if nodes[0].host.Machine().Size().CountedBytes() >= configs[0].QuotaBackendBytes {
-				time.Sleep(5 * fullnessInterval) // put slowly until the alarm has reached the groups
+				time.Sleep(5 * quotaCheckInterval) // put slowly until the alarm has reached the groups
 			}
 			refusal = errors.Join(tryPutIn(t, nodes[0], "g2", rand.Text(), string(value)), tryPutIn(t, nodes[0], "g3", rand.Text(), string(value)))
 			if refusal != nil && !errors.Is(refusal, state.ErrNoSpace) || puts > 200 {

@@ -37,7 +37,7 @@ func TestSoakSmallVolumeWithGroups(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
 		volume := smallVolume(t)
-		c := loneConfig(engine, filepath.Join(volume, "data"))
+		c := singleMemberConfig(engine, filepath.Join(volume, "data"))
 		c.SnapshotCount, c.SnapshotCatchUp = config.Default().SnapshotCount, config.Default().SnapshotCatchUp
 		n := startReady(t, c)[0]
 		addGroups(t, n, 3)
@@ -67,7 +67,7 @@ func TestSoakSmallVolumeWithGroups(t *testing.T) {
 				t.Errorf("round %d: the volume has %d bytes left, %v", round, v.FreeBytes, err)
 			}
 			t.Logf("round %d: %d MiB of the volume are free, the groups hold %+v", round, v.FreeBytes>>20, n.host.Machine().Size())
-			makeRoom(t, n)
+			freeSpaceAndDisarm(t, n)
 			if err := n.Stop(t.Context()); err != nil {
 				t.Fatal(err)
 			}
@@ -77,7 +77,7 @@ func TestSoakSmallVolumeWithGroups(t *testing.T) {
 }
 
 // freeSpaceAndDisarm empties the keyspaces of three groups and disarms the alarm.
-func makeRoom(t *testing.T, n *Node) {
+func freeSpaceAndDisarm(t *testing.T, n *Node) {
 	t.Helper()
 	for id := 1; id <= 3; id++ {
 		name := fmt.Sprint("g", id)
@@ -92,7 +92,7 @@ func makeRoom(t *testing.T, n *Node) {
 	if err := (backend{n.host, n.groups}).Defragment(); err != nil {
 		t.Fatal(err)
 	}
-	n.setNoSpace(t.Context(), n.host, n.host.Status().ID, pb.AlarmRequest_DEACTIVATE)
+	n.proposeNoSpaceAlarm(t.Context(), n.host, n.host.Status().ID, pb.AlarmRequest_DEACTIVATE)
 	for id := 1; id <= 3; id++ {
 		until(t, "the keyspaces take puts", func() bool { return !n.groups.Find(fmt.Sprint("g", id)).IsFull() })
 	}
@@ -104,7 +104,7 @@ func TestSoakStartOnFullVolume(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
 		volume := smallVolume(t)
-		c := loneConfig(engine, filepath.Join(volume, "data"))
+		c := singleMemberConfig(engine, filepath.Join(volume, "data"))
 		n := startReady(t, c)[0]
 		client := clientOf(t, n.servers.ClientAddress().String())
 		for range 100 {

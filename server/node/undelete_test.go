@@ -77,14 +77,14 @@ func TestUndelete(t *testing.T) {
 		id := nodes[0].groups.Find(u.name).ID()
 		events := u.c.Watch(ctx, "k")
 		kept := deleteKeyspace(t, nodes[1], &metastorepb.KeyspaceDeleteRequest{Name: u.name})
-		if left := time.Until(kept); left < driver.KeptTime-time.Minute || left > driver.KeptTime {
+		if left := time.Until(kept); left < driver.SoftDeleteRetention-time.Minute || left > driver.SoftDeleteRetention {
 			t.Errorf("%s is kept for %v", u.name, left)
 		}
 		for range events { // the channel is closed when the watch ends
 		}
 		in := nodes[0].groups.Get(state.GroupID(group))
-		until(t, "its group has retired it", func() bool { return in.Machine().FindRetired(id) != nil })
-		retired := in.Machine().FindRetired(id)
+		until(t, "its group has retired it", func() bool { return in.Machine().FindSoftDeleted(id) != nil })
+		retired := in.Machine().FindSoftDeleted(id)
 		u.before, u.leases = contents(t, retired), fmt.Sprint(retired.Leases().List())
 		for _, n := range nodes {
 			_, err := pb.NewKVClient(clientFor(t, n, u.name+"."+keyspaceDomain).ActiveConnection()).Range(ctx, &pb.RangeRequest{Key: []byte("k")})
@@ -146,9 +146,9 @@ func TestUndeleteUnderAnotherName(t *testing.T) {
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "b"})
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "a"})
 	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "b", NewName: "a"}, codes.FailedPrecondition, "never been used")
-	last := n.groups.Retired()[1]
+	last := n.groups.SoftDeleted()[1]
 	for _, id := range []uint32{0, uint32(last.ID) + 1} { // the request may be a retry
-		if _, err := s.Delete(ctx, &metastorepb.KeyspaceDeleteRequest{Name: "a", Now: true, Id: id}); status.Code(err) != codes.NotFound || len(n.groups.Retired()) != 2 {
+		if _, err := s.Delete(ctx, &metastorepb.KeyspaceDeleteRequest{Name: "a", Now: true, Id: id}); status.Code(err) != codes.NotFound || len(n.groups.SoftDeleted()) != 2 {
 			t.Errorf("a deletion with the ID %d: %v", id, err)
 		}
 	}
@@ -159,7 +159,7 @@ func TestUndeleteUnderAnotherName(t *testing.T) {
 }
 
 // When a member is almost full, soft-deleted keyspaces are purged, oldest first, until there is enough space.
-func TestDeletedKeyspacesMakeRoom(t *testing.T) {
+func TestFullMemberPurgesDeletedKeyspaces(t *testing.T) {
 	t.Parallel()
 	c := defaultConfig(t)
 	c.KeyspaceDomain, c.QuotaBackendBytes = keyspaceDomain, 10<<20
@@ -176,9 +176,9 @@ func TestDeletedKeyspacesMakeRoom(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	until(t, "one has made room", func() bool { return len(n.groups.Retired()) == 2 && !n.host.Machine().Purging() })
-	time.Sleep(2 * importsInterval)
-	if left := n.groups.Retired(); len(left) != 2 || left[0].Name != "a" {
+	until(t, "one has made room", func() bool { return len(n.groups.SoftDeleted()) == 2 && !n.host.Machine().Purging() })
+	time.Sleep(2 * keyspaceCleanupInterval)
+	if left := n.groups.SoftDeleted(); len(left) != 2 || left[0].Name != "a" {
 		t.Errorf("left are %v", left)
 	}
 
@@ -194,7 +194,7 @@ func TestDeletedKeyspacesMakeRoom(t *testing.T) {
 
 // Soft-deleted keyspaces are also purged because of counted unused space or a full volume. The engine then
 // gets time to reclaim space before the next purge.
-func TestNeedsRoom(t *testing.T) {
+func TestShouldPurgeEarly(t *testing.T) {
 	for _, c := range []struct {
 		total, used, quota int64
 		isVolumeFull       bool
@@ -209,23 +209,23 @@ func TestNeedsRoom(t *testing.T) {
 		{90, 90, -1, true, time.Hour, true},
 		{90, 90, -1, true, 0, false},
 	} {
-		if got := needsRoom(engine.Size{TotalBytes: c.total, UsedBytes: c.used}, c.quota, c.isVolumeFull, c.ago); got != c.want {
+		if got := shouldPurgeEarly(engine.Size{TotalBytes: c.total, UsedBytes: c.used}, c.quota, c.isVolumeFull, c.ago); got != c.want {
 			t.Errorf("%+v: got %t", c, got)
 		}
 	}
 }
 
 // Any soft-deleted keyspace can be the one that was purged, not only the oldest.
-func TestAnyEnded(t *testing.T) {
-	var all []replica.RetiredKeyspace
+func TestAnyPurged(t *testing.T) {
+	var all []replica.SoftDeletedKeyspace
 	for id := state.KeyspaceID(20); id < 23; id++ {
-		all = append(all, replica.RetiredKeyspace{KeyspaceInfo: state.KeyspaceInfo{ID: id}})
+		all = append(all, replica.SoftDeletedKeyspace{KeyspaceInfo: state.KeyspaceInfo{ID: id}})
 	}
-	if anyEnded(nil, all) || anyEnded(all[:2], all) {
+	if anyPurged(nil, all) || anyPurged(all[:2], all) {
 		t.Error("a keyspace that was only just deleted counts as ended")
 	}
 	for i := range all {
-		if !anyEnded(all, slices.Delete(slices.Clone(all), i, i+1)) {
+		if !anyPurged(all, slices.Delete(slices.Clone(all), i, i+1)) {
 			t.Errorf("the end of keyspace %d is not noticed", all[i].ID)
 		}
 	}

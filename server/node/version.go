@@ -17,36 +17,36 @@ const versionInterval = time.Second
 
 // reconcileClusterVersion keeps the cluster version at its desired value while this member is the leader. A
 // downgrade lowers the version, and canceling the downgrade raises it again.
-func (n *Node) runVersion(ctx context.Context) {
+func (n *Node) reconcileClusterVersion(ctx context.Context) {
 	tick := time.NewTicker(versionInterval)
 	defer tick.Stop()
-	for n.next(ctx, tick) {
+	for n.waitForTick(ctx, tick) {
 		m := n.host.Machine()
 		// The host has usually prepared the feature level already, but not if the state arrived in a
 		// snapshot.
 		if err := n.storage.PrepareLevel(m.Level()); err != nil {
-			n.c.Logger.Warn("failed to write the data directory's marker", "error", err)
+			n.cfg.Logger.Warn("failed to write the data directory's marker", "error", err)
 		}
-		from, to := m.ClusterVersion(), wantedVersion(m)
+		from, to := m.ClusterVersion(), desiredClusterVersion(m)
 		if from == "" || from == to || !n.host.Status().IsLeader() {
 			continue // a new cluster's version is published with its first member
 		}
-		if err := n.setVersion(ctx, to); err != nil {
-			n.c.Logger.Warn("failed to update the cluster version; will retry", "from", from, "to", to, "error", err)
+		if err := n.setClusterVersion(ctx, to); err != nil {
+			n.cfg.Logger.Warn("failed to update the cluster version; will retry", "from", from, "to", to, "error", err)
 			continue
 		}
-		n.c.Logger.Info("updated cluster version", "from", from, "to", to)
+		n.cfg.Logger.Info("updated cluster version", "from", from, "to", to)
 	}
 }
 
-func wantedVersion(m *state.Machine) string {
+func desiredClusterVersion(m *state.Machine) string {
 	if target := m.Downgrade(); target != "" {
 		return target
 	}
 	return clusterVersion
 }
 
-func (n *Node) setVersion(ctx context.Context, v string) error {
+func (n *Node) setClusterVersion(ctx context.Context, v string) error {
 	r, _, err := n.host.Propose(ctx, state.Command{Kind: state.KindClusterVersion, Body: []byte(v)})
 	if err == nil {
 		err = r.Err

@@ -28,56 +28,56 @@ var (
 	errNotAdministrator = status.Error(codes.PermissionDenied,
 		"only cluster administrators may call this RPC: present a client certificate signed by a CA in --admin-trusted-ca-file, or "+
 			"authenticate to the default keyspace as a user with the root role")
-	errOldCertificate = status.Error(codes.Unavailable,
+	errCertificateNoLongerTrusted = status.Error(codes.Unavailable,
 		"the client certificate of this connection is no longer trusted; reconnect")
 )
 
 // adminMethodPrefix is the common prefix of the methods that only cluster administrators may call.
-const servicesOfAdministrators = "/metastore.v1."
+const adminMethodPrefix = "/metastore.v1."
 
 // requiresAdminCA reports whether the RPC is restricted by the admin CA. It returns false if no admin CA is
 // configured. AuthEnable is restricted too, because enabling authentication makes the root user a cluster
 // administrator.
-func (s *Server) isForAdministrators(ctx context.Context) bool {
-	if s.o.IsAdministrator == nil || s.keyspace != nil {
+func (s *Server) requiresAdminCA(ctx context.Context) bool {
+	if s.opts.IsAdministrator == nil || s.tenant != nil {
 		return false
 	}
 	method, _ := grpc.Method(ctx)
-	return strings.HasPrefix(method, servicesOfAdministrators) || method == pb.Auth_AuthEnable_FullMethodName
+	return strings.HasPrefix(method, adminMethodPrefix) || method == pb.Auth_AuthEnable_FullMethodName
 }
 
 // identifyClusterAdmin returns the identity under which a cluster administrator's RPC runs. A caller with an
 // admin certificate acts as root, a user that always exists with the root role while authentication is
 // enabled.
-func (s *Server) identifyAdministrator(ctx context.Context, users *auth.State) (auth.Identity, error) {
+func (s *Server) identifyClusterAdmin(ctx context.Context, users *auth.State) (auth.Identity, error) {
 	client := callerTLS(ctx)
-	if client != nil && s.o.IsAdministrator(client) {
+	if client != nil && s.opts.IsAdministrator(client) {
 		if !users.Enabled() {
 			return auth.Identity{}, nil
 		}
 		return auth.Identity{User: "root", Revision: users.Revision()}, nil
 	}
 	if users.Enabled() {
-		by, err := s.identifyUser(ctx, users)
-		if err != nil || users.CheckAdmin(by) == nil {
-			return by, err
+		identity, err := s.identifyUser(ctx, users)
+		if err != nil || users.CheckAdmin(identity) == nil {
+			return identity, err
 		}
 	}
-	if client != nil && s.isOutdated(client) {
-		grpcserver.Dismiss(ctx, true)
-		return auth.Identity{}, errOldCertificate
+	if client != nil && s.isClientCARemoved(client) {
+		grpcserver.ForceReconnect(ctx, true)
+		return auth.Identity{}, errCertificateNoLongerTrusted
 	}
 	if client != nil && len(client.PeerCertificates) > 0 && len(client.VerifiedChains) == 0 {
-		grpcserver.Dismiss(ctx, true) // the handshake did not verify the certificate, and the client may have a newer one by now
+		grpcserver.ForceReconnect(ctx, true) // the handshake did not verify the certificate, and the client may have a newer one by now
 	}
 	return auth.Identity{}, errNotAdministrator
 }
 
 // isClientCARemoved reports whether the CAs of the client's certificate have been removed from the trusted
 // bundle since the TLS handshake. If so, the client may have a newer certificate.
-func (s *Server) isOutdated(client *tls.ConnectionState) bool {
+func (s *Server) isClientCARemoved(client *tls.ConnectionState) bool {
 	for _, chain := range client.VerifiedChains {
-		if s.o.TrustsClientsOf == nil || s.o.TrustsClientsOf(chain[len(chain)-1]) {
+		if s.opts.IsTrustedClientCA == nil || s.opts.IsTrustedClientCA(chain[len(chain)-1]) {
 			return false
 		}
 	}

@@ -27,19 +27,19 @@ type authServer struct {
 
 // checkAuthStoreSize rejects a change that would grow a tenant's users and roles beyond
 // access.MaxAuthStoreBytes.
-func (s *authServer) checkRights(kind state.Kind, r proto.Message) error {
+func (s *authServer) checkAuthStoreSize(kind state.Kind, r proto.Message) error {
 	if p, ok := r.(*pb.AuthUserChangePasswordRequest); ok && len(p.HashedPassword) < 200 {
 		return nil // a leaked password must remain replaceable at the limit
 	}
-	if s.keyspace == nil || !kind.AddsRights() || s.b.Keyspace().Auth().SizeBytes()+proto.Size(r) <= access.MaxAuthStoreBytes {
+	if s.tenant == nil || !kind.GrowsAuthState() || s.backend.Keyspace().Auth().SizeBytes()+proto.Size(r) <= access.MaxAuthStoreBytes {
 		return nil
 	}
 	return status.Errorf(codes.ResourceExhausted, "etcdserver: the users and roles of a keyspace must not exceed %d bytes", access.MaxAuthStoreBytes)
 }
 
 // proposeAuthChange proposes a change to the auth store and returns its typed response.
-func change[R proto.Message](ctx context.Context, s *authServer, kind state.Kind, r proto.Message) (R, error) {
-	if err := s.checkRights(kind, r); err != nil {
+func proposeAuthChange[R proto.Message](ctx context.Context, s *authServer, kind state.Kind, r proto.Message) (R, error) {
+	if err := s.checkAuthStoreSize(kind, r); err != nil {
 		var none R
 		return none, err
 	}
@@ -49,33 +49,33 @@ func change[R proto.Message](ctx context.Context, s *authServer, kind state.Kind
 }
 
 func (s *authServer) AuthEnable(ctx context.Context, r *pb.AuthEnableRequest) (*pb.AuthEnableResponse, error) {
-	return change[*pb.AuthEnableResponse](ctx, s, state.KindAuthEnable, r)
+	return proposeAuthChange[*pb.AuthEnableResponse](ctx, s, state.KindAuthEnable, r)
 }
 
 func (s *authServer) AuthDisable(ctx context.Context, r *pb.AuthDisableRequest) (*pb.AuthDisableResponse, error) {
-	return change[*pb.AuthDisableResponse](ctx, s, state.KindAuthDisable, r)
+	return proposeAuthChange[*pb.AuthDisableResponse](ctx, s, state.KindAuthDisable, r)
 }
 
 // Authenticate verifies a password and returns a token. If the auth store changed while the token was being
 // issued, the password is verified again.
 func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
-	if err := s.b.ReadBarrier(ctx); err != nil {
+	if err := s.backend.ReadBarrier(ctx); err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
 	for {
 		var users *auth.State
-		err := s.passwords.inTurn(ctx, func() error {
-			users = s.b.Keyspace().Auth()
+		err := s.passwordLimiter.run(ctx, func() error {
+			users = s.backend.Keyspace().Auth()
 			return users.CheckPassword(r.Name, r.Password)
 		})
 		if err != nil {
 			return nil, rpcerr.ToGRPC(err)
 		}
-		resp, err := s.token(ctx, r.Name, users.Revision())
+		resp, err := s.issueToken(ctx, r.Name, users.Revision())
 		if err != nil {
 			return nil, err
 		}
-		if s.b.Keyspace().Auth().Revision() == users.Revision() {
+		if s.backend.Keyspace().Auth().Revision() == users.Revision() {
 			return resp, nil
 		}
 		if ctx.Err() != nil {
@@ -86,8 +86,8 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 
 // issueToken returns a new token for a user. A simple token is replicated through Raft so that every member
 // knows it. A JWT needs no proposal, because members verify its signature.
-func (s *authServer) token(ctx context.Context, user string, rev uint64) (*pb.AuthenticateResponse, error) {
-	scheme := s.o.Auth.Scheme
+func (s *authServer) issueToken(ctx context.Context, user string, rev uint64) (*pb.AuthenticateResponse, error) {
+	scheme := s.opts.Auth.Scheme
 	if scheme.None {
 		return nil, rpcerr.ToGRPC(auth.ErrAuthFailed)
 	}
@@ -96,17 +96,17 @@ func (s *authServer) token(ctx context.Context, user string, rev uint64) (*pb.Au
 		if err != nil {
 			return nil, rpcerr.ToGRPC(err)
 		}
-		return &pb.AuthenticateResponse{Header: s.headerAt(s.b.Keyspace().KV().Rev()), Token: token}, nil
+		return &pb.AuthenticateResponse{Header: s.headerAt(s.backend.Keyspace().KV().Rev()), Token: token}, nil
 	}
-	r := &pb.InternalAuthenticateRequest{Name: user, SimpleToken: auth.NewPrefix()}
+	r := &pb.InternalAuthenticateRequest{Name: user, SimpleToken: auth.NewTokenSecret()}
 	m, err := s.proposeAs(ctx, auth.Identity{}, state.KindAuthenticate, r)
 	resp, _ := m.(*pb.AuthenticateResponse)
 	return resp, err
 }
 
-func (s *authServer) hash(ctx context.Context, password string) (hash string, err error) {
-	err = s.passwords.inTurn(ctx, func() (err error) {
-		hash, err = auth.HashPassword(password, auth.Cost(s.o.Auth.BcryptCost))
+func (s *authServer) hashPassword(ctx context.Context, password string) (hash string, err error) {
+	err = s.passwordLimiter.run(ctx, func() (err error) {
+		hash, err = auth.HashPassword(password, auth.BcryptCost(s.opts.Auth.BcryptCost))
 		return err
 	})
 	return hash, err
@@ -118,74 +118,74 @@ func (s *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb
 	}
 	if !r.GetOptions().GetNoPassword() {
 		var err error
-		if r.HashedPassword, err = s.hash(ctx, r.Password); err != nil {
+		if r.HashedPassword, err = s.hashPassword(ctx, r.Password); err != nil {
 			return nil, rpcerr.ToGRPC(err)
 		}
 	}
 	r.Password = ""
-	return change[*pb.AuthUserAddResponse](ctx, s, state.KindUserAdd, r)
+	return proposeAuthChange[*pb.AuthUserAddResponse](ctx, s, state.KindUserAdd, r)
 }
 
 // UserChangePassword accepts either a password or, as etcd does, a hash computed by the client.
 func (s *authServer) UserChangePassword(ctx context.Context, r *pb.AuthUserChangePasswordRequest) (*pb.AuthUserChangePasswordResponse, error) {
 	if r.Password != "" {
 		var err error
-		if r.HashedPassword, err = s.hash(ctx, r.Password); err != nil {
+		if r.HashedPassword, err = s.hashPassword(ctx, r.Password); err != nil {
 			return nil, rpcerr.ToGRPC(err)
 		}
 	} else if hash, err := base64.StdEncoding.DecodeString(r.HashedPassword); err == nil { // invalid base64 is rejected later
-		if err := s.checkHash(r.Name, hash); err != nil {
+		if err := s.checkPasswordHash(r.Name, hash); err != nil {
 			return nil, err
 		}
 	}
 	r.Password = ""
-	return change[*pb.AuthUserChangePasswordResponse](ctx, s, state.KindUserChangePassword, r)
+	return proposeAuthChange[*pb.AuthUserChangePasswordResponse](ctx, s, state.KindUserChangePassword, r)
 }
 
 func (s *authServer) UserDelete(ctx context.Context, r *pb.AuthUserDeleteRequest) (*pb.AuthUserDeleteResponse, error) {
-	return change[*pb.AuthUserDeleteResponse](ctx, s, state.KindUserDelete, r)
+	return proposeAuthChange[*pb.AuthUserDeleteResponse](ctx, s, state.KindUserDelete, r)
 }
 
 func (s *authServer) UserGrantRole(ctx context.Context, r *pb.AuthUserGrantRoleRequest) (*pb.AuthUserGrantRoleResponse, error) {
-	return change[*pb.AuthUserGrantRoleResponse](ctx, s, state.KindUserGrantRole, r)
+	return proposeAuthChange[*pb.AuthUserGrantRoleResponse](ctx, s, state.KindUserGrantRole, r)
 }
 
 func (s *authServer) UserRevokeRole(ctx context.Context, r *pb.AuthUserRevokeRoleRequest) (*pb.AuthUserRevokeRoleResponse, error) {
-	return change[*pb.AuthUserRevokeRoleResponse](ctx, s, state.KindUserRevokeRole, r)
+	return proposeAuthChange[*pb.AuthUserRevokeRoleResponse](ctx, s, state.KindUserRevokeRole, r)
 }
 
 func (s *authServer) RoleAdd(ctx context.Context, r *pb.AuthRoleAddRequest) (*pb.AuthRoleAddResponse, error) {
 	if err := requests.CheckName(r.Name); err != nil {
 		return nil, err
 	}
-	return change[*pb.AuthRoleAddResponse](ctx, s, state.KindRoleAdd, r)
+	return proposeAuthChange[*pb.AuthRoleAddResponse](ctx, s, state.KindRoleAdd, r)
 }
 
 func (s *authServer) RoleDelete(ctx context.Context, r *pb.AuthRoleDeleteRequest) (*pb.AuthRoleDeleteResponse, error) {
-	return change[*pb.AuthRoleDeleteResponse](ctx, s, state.KindRoleDelete, r)
+	return proposeAuthChange[*pb.AuthRoleDeleteResponse](ctx, s, state.KindRoleDelete, r)
 }
 
 // RoleGrantPermission grants a permission so that it overrides earlier grants for the same range. Below
 // state.ReplacingGrantLevel, where members of the first release may be present, this can take two proposals:
 // a revoke and then a grant.
 func (s *authServer) RoleGrantPermission(ctx context.Context, r *pb.AuthRoleGrantPermissionRequest) (*pb.AuthRoleGrantPermissionResponse, error) {
-	m, err := s.readable(ctx, false)
+	m, err := s.readState(ctx, false)
 	if err != nil {
 		return nil, err
 	}
 	if m.Level() >= state.ReplacingGrantLevel {
-		return change[*pb.AuthRoleGrantPermissionResponse](ctx, s, state.KindRoleReplacePermission, r)
+		return proposeAuthChange[*pb.AuthRoleGrantPermissionResponse](ctx, s, state.KindRoleReplacePermission, r)
 	}
-	if m.Auth().HidesPermission(r.Name, r.Perm) {
+	if m.Auth().GrantLeavesDuplicate(r.Name, r.Perm) {
 		revoke := &pb.AuthRoleRevokePermissionRequest{Role: r.Name, Key: r.Perm.Key, RangeEnd: r.Perm.RangeEnd}
 		_, err := s.RoleRevokePermission(ctx, revoke)
 		if err != nil && !errors.Is(err, rpctypes.ErrGRPCPermissionNotGranted) {
 			return nil, err
 		}
 	}
-	return change[*pb.AuthRoleGrantPermissionResponse](ctx, s, state.KindRoleGrantPermission, r)
+	return proposeAuthChange[*pb.AuthRoleGrantPermissionResponse](ctx, s, state.KindRoleGrantPermission, r)
 }
 
 func (s *authServer) RoleRevokePermission(ctx context.Context, r *pb.AuthRoleRevokePermissionRequest) (*pb.AuthRoleRevokePermissionResponse, error) {
-	return change[*pb.AuthRoleRevokePermissionResponse](ctx, s, state.KindRoleRevokePermission, r)
+	return proposeAuthChange[*pb.AuthRoleRevokePermissionResponse](ctx, s, state.KindRoleRevokePermission, r)
 }

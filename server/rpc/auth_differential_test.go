@@ -31,17 +31,17 @@ import (
 )
 
 // authTarget is one of the two servers under comparison, with the tokens that it has issued.
-type side struct {
+type authTarget struct {
 	conn   *grpc.ClientConn
 	tokens map[string]string
 }
 
 // authComparison sends the same requests, as several users, to a real etcd and to a member.
-type duel struct {
+type authComparison struct {
 	t          *testing.T
 	rng        *rand.Rand
 	ctx        context.Context
-	etcd, mine side
+	etcd, mine authTarget
 	// texts counts the error messages that both servers returned.
 	texts map[string]int
 	calls int
@@ -97,9 +97,9 @@ func testSameAuthAsEtcd(t *testing.T, seed int64, steps int) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // the race detector is slow
 	defer cancel()
 	s := serve(t, Options{Auth: AuthOptions{BcryptCost: bcrypt.MinCost}}, watch.Options{})
-	d := &duel{
+	d := &authComparison{
 		t: t, rng: rand.New(rand.NewSource(seed)), ctx: ctx, texts: map[string]int{}, ends: map[string][]byte{},
-		etcd: side{startEtcd(t), map[string]string{}}, mine: side{dial(t, s.addr), map[string]string{}},
+		etcd: authTarget{startEtcd(t), map[string]string{}}, mine: authTarget{dial(t, s.addr), map[string]string{}},
 	}
 	for i := 0; i < steps && !t.Failed(); i++ {
 		if i%400 == 0 {
@@ -121,21 +121,21 @@ func testSameAuthAsEtcd(t *testing.T, seed int64, steps int) {
 	}
 }
 
-func (d *duel) chance(percent int) bool { return d.rng.Intn(100) < percent }
+func (d *authComparison) chance(percent int) bool { return d.rng.Intn(100) < percent }
 
-func (d *duel) pick(of ...string) string { return of[d.rng.Intn(len(of))] }
+func (d *authComparison) pick(of ...string) string { return of[d.rng.Intn(len(of))] }
 
-func (d *duel) user() string { return d.pick("root", "u1", "u2", "u3", "u4", "") }
+func (d *authComparison) user() string { return d.pick("root", "u1", "u2", "u3", "u4", "") }
 
-func (d *duel) role() string { return d.pick("root", "r1", "r2", "r3", "") }
+func (d *authComparison) role() string { return d.pick("root", "r1", "r2", "r3", "") }
 
-func (d *duel) key() []byte {
+func (d *authComparison) key() []byte {
 	return []byte(d.pick("a", "a\x00", "b", "b/1", "c", "d", "e", "\xff", "\x00"))
 }
 
 // bounds returns a range that is not reversed. For reversed ranges, etcd's response depends on the order in
 // which the permissions were granted.
-func (d *duel) bounds() (key, end []byte) {
+func (d *authComparison) bounds() (key, end []byte) {
 	key = d.key()
 	switch d.rng.Intn(4) {
 	case 0, 1:
@@ -149,14 +149,14 @@ func (d *duel) bounds() (key, end []byte) {
 	return key, end
 }
 
-func (d *duel) leaseID() int64 { return int64(d.rng.Intn(4) + 1) }
+func (d *authComparison) leaseID() int64 { return int64(d.rng.Intn(4) + 1) }
 
 // call sends the same request to both servers as the given user, and compares the responses.
-func call[Q, R proto.Message](d *duel, as string, method string, r Q, clean func(R)) (etcd, mine R) {
+func call[Q, R proto.Message](d *authComparison, as string, method string, r Q, clean func(R)) (etcd, mine R) {
 	d.t.Helper()
 	var answers [2]R
 	var errs [2]error
-	for i, s := range []*side{&d.etcd, &d.mine} {
+	for i, s := range []*authTarget{&d.etcd, &d.mine} {
 		ctx, cancel := context.WithTimeout(d.ctx, 10*time.Second)
 		defer cancel()
 		if token := s.tokens[as]; as != "" && token != "" {
@@ -217,7 +217,7 @@ func cleanHeader(m proto.Message) {
 }
 
 // populate makes sure that root exists and is an administrator, and that a user has some permissions.
-func (d *duel) populate() {
+func (d *authComparison) populate() {
 	d.t.Helper()
 	call[*pb.AuthUserAddRequest, *pb.AuthUserAddResponse](d, "root", pb.Auth_UserAdd_FullMethodName, &pb.AuthUserAddRequest{Name: "root", Password: "root"}, nil)
 	call[*pb.AuthEnableRequest, *pb.AuthEnableResponse](d, "root", pb.Auth_AuthEnable_FullMethodName, &pb.AuthEnableRequest{}, nil)
@@ -232,7 +232,7 @@ func (d *duel) populate() {
 	}
 }
 
-func (d *duel) authenticate(user, password string) {
+func (d *authComparison) authenticate(user, password string) {
 	d.t.Helper()
 	r := &pb.AuthenticateRequest{Name: user, Password: password}
 	var tokens []string
@@ -246,7 +246,7 @@ func (d *duel) authenticate(user, password string) {
 	d.etcd.tokens[user], d.mine.tokens[user] = tokens[0], tokens[1]
 }
 
-func (d *duel) step() {
+func (d *authComparison) step() {
 	d.t.Helper()
 	as := d.pick("root", "root", "root", "u1", "u2", "u3", "u4", "", "forged")
 	d.etcd.tokens["forged"], d.mine.tokens["forged"] = "x.1", "x.1"
@@ -271,7 +271,7 @@ func (d *duel) step() {
 }
 
 // manage changes users and roles; passwords are the users' names.
-func (d *duel) manage(as string) {
+func (d *authComparison) manage(as string) {
 	d.t.Helper()
 	user, role := d.user(), d.role()
 	switch d.rng.Intn(14) {
@@ -328,7 +328,7 @@ func (d *duel) manage(as string) {
 	}
 }
 
-func (d *duel) ask(as string) {
+func (d *authComparison) ask(as string) {
 	d.t.Helper()
 	switch d.rng.Intn(5) {
 	case 0:
@@ -344,7 +344,7 @@ func (d *duel) ask(as string) {
 	}
 }
 
-func (d *duel) put() *pb.PutRequest {
+func (d *authComparison) put() *pb.PutRequest {
 	r := &pb.PutRequest{Key: d.key(), Value: fmt.Append(nil, d.rng.Intn(9)), PrevKv: d.chance(30)}
 	if d.chance(30) {
 		r.Lease = d.leaseID()
@@ -352,7 +352,7 @@ func (d *duel) put() *pb.PutRequest {
 	return r
 }
 
-func (d *duel) txn(depth int, readOnly bool) *pb.TxnRequest {
+func (d *authComparison) txn(depth int, readOnly bool) *pb.TxnRequest {
 	t := &pb.TxnRequest{}
 	if d.chance(60) {
 		key, end := d.bounds()
@@ -376,7 +376,7 @@ func (d *duel) txn(depth int, readOnly bool) *pb.TxnRequest {
 	return t
 }
 
-func (d *duel) keys(as string) {
+func (d *authComparison) keys(as string) {
 	d.t.Helper()
 	key, end := d.bounds()
 	switch d.rng.Intn(9) {
@@ -422,7 +422,7 @@ func cleanTxn(r *pb.TxnResponse) {
 	}
 }
 
-func (d *duel) leases(as string) {
+func (d *authComparison) leases(as string) {
 	d.t.Helper()
 	id := d.leaseID()
 	switch d.rng.Intn(6) {
@@ -447,7 +447,7 @@ func (d *duel) leases(as string) {
 
 // maintain compares the authorization of maintenance RPCs. The responses are server-specific and are not
 // compared.
-func (d *duel) maintain(as string) {
+func (d *authComparison) maintain(as string) {
 	d.t.Helper()
 	switch d.rng.Intn(8) {
 	case 0:

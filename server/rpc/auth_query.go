@@ -11,26 +11,26 @@ import (
 
 // readAuthState performs a linearizable read of the auth store and returns it with a response header. It
 // fails if check denies the caller access.
-func (s *authServer) query(ctx context.Context, check permission) (*auth.State, *pb.ResponseHeader, error) {
-	m, err := s.readable(ctx, false)
+func (s *authServer) readAuthState(ctx context.Context, check permissionCheck) (*auth.State, *pb.ResponseHeader, error) {
+	m, err := s.readState(ctx, false)
 	if err != nil {
 		return nil, nil, err
 	}
-	by, err := s.identify(ctx)
+	identity, err := s.identify(ctx)
 	if err != nil {
 		return nil, nil, rpcerr.ToGRPC(err)
 	}
-	users := s.b.Keyspace().Auth()
-	if err := check(users, by); err != nil {
+	users := s.backend.Keyspace().Auth()
+	if err := check(users, identity); err != nil {
 		return nil, nil, rpcerr.ToGRPC(err)
 	}
 	return users, s.headerAt(m.KV().Rev()), nil
 }
 
-func anybody(*auth.State, auth.Identity) error { return nil }
+func allowAnyone(*auth.State, auth.Identity) error { return nil }
 
 func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
-	users, header, err := s.query(ctx, anybody)
+	users, header, err := s.readAuthState(ctx, allowAnyone)
 	if err != nil {
 		return nil, err
 	}
@@ -39,11 +39,11 @@ func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*
 
 // UserGet is allowed for admins and for the requested user.
 func (s *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (*pb.AuthUserGetResponse, error) {
-	users, header, err := s.query(ctx, func(users *auth.State, by auth.Identity) error {
-		if by.User == r.Name {
+	users, header, err := s.readAuthState(ctx, func(users *auth.State, identity auth.Identity) error {
+		if identity.User == r.Name {
 			return nil
 		}
-		return users.CheckAdmin(by)
+		return users.CheckAdmin(identity)
 	})
 	if err != nil {
 		return nil, err
@@ -56,7 +56,7 @@ func (s *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (*pb
 }
 
 func (s *authServer) UserList(ctx context.Context, _ *pb.AuthUserListRequest) (*pb.AuthUserListResponse, error) {
-	users, header, err := s.query(ctx, (*auth.State).CheckAdmin)
+	users, header, err := s.readAuthState(ctx, (*auth.State).CheckAdmin)
 	if err != nil {
 		return nil, err
 	}
@@ -65,11 +65,11 @@ func (s *authServer) UserList(ctx context.Context, _ *pb.AuthUserListRequest) (*
 
 // RoleGet is allowed for admins and for users who have the requested role.
 func (s *authServer) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (*pb.AuthRoleGetResponse, error) {
-	users, header, err := s.query(ctx, func(users *auth.State, by auth.Identity) error {
-		if users.HasRole(by.User, r.Role) {
+	users, header, err := s.readAuthState(ctx, func(users *auth.State, identity auth.Identity) error {
+		if users.HasRole(identity.User, r.Role) {
 			return nil
 		}
-		return users.CheckAdmin(by)
+		return users.CheckAdmin(identity)
 	})
 	if err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ func (s *authServer) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (*pb
 }
 
 func (s *authServer) RoleList(ctx context.Context, _ *pb.AuthRoleListRequest) (*pb.AuthRoleListResponse, error) {
-	users, header, err := s.query(ctx, (*auth.State).CheckAdmin)
+	users, header, err := s.readAuthState(ctx, (*auth.State).CheckAdmin)
 	if err != nil {
 		return nil, err
 	}

@@ -35,17 +35,17 @@ import (
 
 // authEnabledServer is a member with authentication enabled. Its users are root and u, who may read and write
 // the range [a, c).
-type authed struct {
-	*served
+type authEnabledServer struct {
+	*testServer
 	raw  *grpc.ClientConn // without the retries of etcd's client
 	auth pb.AuthClient
 	kv   pb.KVClient
 }
 
-func serveAuthed(t *testing.T, scheme auth.Scheme) *authed {
+func serveAuthed(t *testing.T, scheme auth.Scheme) *authEnabledServer {
 	t.Helper()
 	s := serve(t, Options{Auth: AuthOptions{Scheme: scheme, BcryptCost: bcrypt.MinCost}}, watch.Options{})
-	a := &authed{served: s, raw: dial(t, s.addr)}
+	a := &authEnabledServer{testServer: s, raw: dial(t, s.addr)}
 	a.auth, a.kv = pb.NewAuthClient(a.raw), pb.NewKVClient(a.raw)
 	ctx := t.Context()
 	perm := &authpb.Permission{PermType: authpb.Permission_READWRITE, Key: []byte("a"), RangeEnd: []byte("c")}
@@ -66,7 +66,7 @@ func serveAuthed(t *testing.T, scheme auth.Scheme) *authed {
 }
 
 // as returns a context with a token for the user.
-func (a *authed) as(t *testing.T, user, password string) context.Context {
+func (a *authEnabledServer) as(t *testing.T, user, password string) context.Context {
 	t.Helper()
 	r, err := a.auth.Authenticate(t.Context(), &pb.AuthenticateRequest{Name: user, Password: password})
 	if err != nil {
@@ -84,7 +84,7 @@ func wantErr(t *testing.T, what string, got, want error) {
 
 // A member may have to catch up before it knows a token that another member issued. That wait must not block
 // other RPCs on the same connection.
-func TestNewTokenHoldsUpNoConnection(t *testing.T) {
+func TestUnknownTokenDoesNotBlockConnection(t *testing.T) {
 	a := serveAuthed(t, auth.Scheme{})
 	root := a.as(t, "root", "top-secret")
 	hold := make(chan struct{})
@@ -136,7 +136,7 @@ func TestPasswordsAreHashedBeforeTheyAreProposed(t *testing.T) {
 	}
 }
 
-func TestOnlyUsersAreServed(t *testing.T) {
+func TestAnonymousRequestsAreRejected(t *testing.T) {
 	a := serveAuthed(t, auth.Scheme{})
 	u := a.as(t, "u", "secret")
 	get := func(ctx context.Context, key, end string) error {
@@ -181,7 +181,7 @@ func TestTokenFromAnotherMember(t *testing.T) {
 }
 
 // A JWT is valid only until users or roles change. Its owner must then authenticate again.
-func TestSignedTokensGrowOld(t *testing.T) {
+func TestJWTExpiresOnAuthChange(t *testing.T) {
 	key := filepath.Join(t.TempDir(), "key")
 	if err := os.WriteFile(key, []byte("0123456789abcdef0123456789abcdef"), 0o600); err != nil {
 		t.Fatal(err)
@@ -216,25 +216,25 @@ func TestPermissionsAreCheckedAgain(t *testing.T) {
 	a := serveAuthed(t, auth.Scheme{})
 	u := a.as(t, "u", "secret")
 	md, _ := metadata.FromOutgoingContext(u)
-	allowed, err := a.s.allowRange(metadata.NewIncomingContext(t.Context(), md), []byte("a"), nil)
-	if err != nil || allowed.recheck() != nil {
+	authz, err := a.s.authorizeRange(metadata.NewIncomingContext(t.Context(), md), []byte("a"), nil)
+	if err != nil || authz.recheck() != nil {
 		t.Fatal(err)
 	}
 	if _, err := a.auth.RoleAdd(a.as(t, "root", "top-secret"), &pb.AuthRoleAddRequest{Name: "other"}); err != nil {
 		t.Fatal(err)
 	}
-	wantErr(t, "after a change", allowed.recheck(), rpctypes.ErrGRPCAuthOldRevision)
+	wantErr(t, "after a change", authz.recheck(), rpctypes.ErrGRPCAuthOldRevision)
 
 	if _, err := a.auth.AuthDisable(a.as(t, "root", "top-secret"), &pb.AuthDisableRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	if allowed, err = a.s.allowRange(t.Context(), []byte("a"), nil); err != nil || allowed.recheck() != nil {
+	if authz, err = a.s.authorizeRange(t.Context(), []byte("a"), nil); err != nil || authz.recheck() != nil {
 		t.Fatal(err)
 	}
 	if _, err := a.auth.AuthEnable(t.Context(), &pb.AuthEnableRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	wantErr(t, "after authentication was switched on", allowed.recheck(), rpctypes.ErrGRPCUserEmpty)
+	wantErr(t, "after authentication was switched on", authz.recheck(), rpctypes.ErrGRPCUserEmpty)
 }
 
 // Gateway clients send their token in an HTTP header.
@@ -264,7 +264,7 @@ func TestGatewayPassesTokens(t *testing.T) {
 }
 
 // proposed returns the bodies of all commands so far.
-func (a *authed) proposed() [][]byte {
+func (a *authEnabledServer) proposed() [][]byte {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.bodies
@@ -272,7 +272,7 @@ func (a *authed) proposed() [][]byte {
 
 // The last permission granted for a range wins, even if the role has other ranges with the same start key, in
 // any order.
-func TestLastGrantCounts(t *testing.T) {
+func TestLastGrantWins(t *testing.T) {
 	a := serveAuthed(t, auth.Scheme{})
 	upgrades := metastorepb.NewUpgradesClient(a.raw)
 	if _, err := upgrades.Finish(a.as(t, "u", "secret"), &metastorepb.UpgradeFinishRequest{}); status.Code(err) != codes.PermissionDenied {
@@ -286,7 +286,7 @@ func TestLastGrantCounts(t *testing.T) {
 	a.testLastGrant(t)
 }
 
-func (a *authed) testLastGrant(t *testing.T) {
+func (a *authEnabledServer) testLastGrant(t *testing.T) {
 	t.Helper()
 	ctx, ends := a.as(t, "root", "top-secret"), []string{"", "c", "e", "\x00"}
 	grant := func(kind authpb.Permission_Type, end string) {
@@ -321,7 +321,7 @@ func (a *authed) testLastGrant(t *testing.T) {
 
 // Every auth change copies all users and roles of a keyspace and blocks other commands, so their size is
 // limited.
-func TestRightsOfAKeyspaceAreLimited(t *testing.T) {
+func TestTenantAuthStoreSizeLimit(t *testing.T) {
 	b := newMember(t, watch.Options{})
 	s, err := New(b, Options{Keyspaces: withInfo{oneKeyspace{b: b}, &state.KeyspaceInfo{}}, KeyspaceDomains: []string{"example.org"}})
 	if err != nil {

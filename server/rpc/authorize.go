@@ -22,7 +22,7 @@ type AuthOptions struct {
 	BcryptCost int
 	// ClientCertAuth uses the common name of a verified client certificate as the user name if the request
 	// has no token.
-	CertUsers bool
+	ClientCertAuth bool
 }
 
 // identify returns the caller's identity. The identity is empty if authentication is disabled, or if the
@@ -30,9 +30,9 @@ type AuthOptions struct {
 // (see withCallerCache). For an RPC that requires the admin CA, identify fails unless the caller is a cluster
 // administrator.
 func (s *Server) identify(ctx context.Context) (auth.Identity, error) {
-	users := s.b.Keyspace().Auth()
-	if s.isForAdministrators(ctx) {
-		return s.identifyAdministrator(ctx, users)
+	users := s.backend.Keyspace().Auth()
+	if s.requiresAdminCA(ctx) {
+		return s.identifyClusterAdmin(ctx, users)
 	}
 	return s.identifyUser(ctx, users)
 }
@@ -41,27 +41,27 @@ func (s *Server) identifyUser(ctx context.Context, users *auth.State) (auth.Iden
 	if !users.Enabled() {
 		return auth.Identity{}, nil
 	}
-	by, err := s.identifyNow(ctx, users)
-	if c, ok := ctx.Value(callerKey{}).(*caller); ok {
-		return c.resolve(by, err, s.b.Keyspace().Auth())
+	identity, err := s.identifyFromCredentials(ctx, users)
+	if c, ok := ctx.Value(callerCacheKey{}).(*callerCache); ok {
+		return c.resolve(identity, err, s.backend.Keyspace().Auth())
 	}
-	return by, err
+	return identity, err
 }
 
 // identifyFromCredentials identifies the caller by its token or client certificate. users must have been
 // loaded before this call, so that a concurrent auth change is detected as a stale revision.
-func (s *Server) identifyNow(ctx context.Context, users *auth.State) (auth.Identity, error) {
-	if token, ok := tokenOf(ctx); ok {
-		return s.fromToken(ctx, token)
+func (s *Server) identifyFromCredentials(ctx context.Context, users *auth.State) (auth.Identity, error) {
+	if token, ok := tokenFromContext(ctx); ok {
+		return s.identifyByToken(ctx, token)
 	}
 	// A gateway forwards requests for other clients, so its certificate does not identify the caller.
-	if s.o.Auth.CertUsers && len(metadata.ValueFromIncomingContext(ctx, "grpcgateway-accept")) == 0 {
-		return fromCertificate(ctx, users.Revision()), nil
+	if s.opts.Auth.ClientCertAuth && len(metadata.ValueFromIncomingContext(ctx, "grpcgateway-accept")) == 0 {
+		return identifyByCertificate(ctx, users.Revision()), nil
 	}
 	return auth.Identity{}, nil
 }
 
-func tokenOf(ctx context.Context) (token string, ok bool) {
+func tokenFromContext(ctx context.Context) (token string, ok bool) {
 	tokens := metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameGRPC)
 	if len(tokens) == 0 {
 		tokens = metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameSwagger)
@@ -75,7 +75,7 @@ func tokenOf(ctx context.Context) (token string, ok bool) {
 // tokenScope returns the ID that binds a JWT to this keyspace: the keyspace's original ID, which survives
 // moves.
 func (s *Server) tokenScope() uint32 {
-	i := s.b.Info()
+	i := s.backend.Info()
 	if i.Origin != 0 {
 		return uint32(i.Origin)
 	}
@@ -86,7 +86,7 @@ func (s *Server) tokenScope() uint32 {
 // move, the token's index refers to another Raft log, so the token is also looked up directly; tokens move
 // with the keyspace.
 func (s *Server) knowsToken(token string, index uint64) bool {
-	k := s.b.Keyspace()
+	k := s.backend.Keyspace()
 	if applied, _ := k.Applied(); applied >= index {
 		return true
 	}
@@ -94,27 +94,27 @@ func (s *Server) knowsToken(token string, index uint64) bool {
 	return known
 }
 
-func (s *Server) fromToken(ctx context.Context, token string) (auth.Identity, error) {
-	if s.o.Auth.Scheme.JWT != nil {
-		if err := mustStop(ctx); err != nil { // signature verification is too slow to run inline
+func (s *Server) identifyByToken(ctx context.Context, token string) (auth.Identity, error) {
+	if s.opts.Auth.Scheme.JWT != nil {
+		if err := suspendIfInline(ctx); err != nil { // signature verification is too slow to run inline
 			return auth.Identity{}, err
 		}
-		return s.o.Auth.Scheme.JWT.Identify(token, s.tokenScope(), s.now())
+		return s.opts.Auth.Scheme.JWT.Identify(token, s.tokenScope(), s.now())
 	}
 	index, ok := auth.TokenIndex(token)
-	if !ok || s.o.Auth.Scheme.None {
+	if !ok || s.opts.Auth.Scheme.None {
 		return auth.Identity{}, auth.ErrInvalidToken
 	}
 	if !s.knowsToken(token, index) {
 		// Another member issued the token. Catch up before looking it up.
-		if err := mustStop(ctx); err != nil {
+		if err := suspendIfInline(ctx); err != nil {
 			return auth.Identity{}, err
 		}
-		if err := s.b.ReadBarrier(ctx); err != nil {
+		if err := s.backend.ReadBarrier(ctx); err != nil {
 			return auth.Identity{}, err
 		}
 	}
-	m := s.b.Keyspace()
+	m := s.backend.Keyspace()
 	users := m.Auth()
 	user, ok := m.Tokens().Lookup(token, users)
 	if !ok {
@@ -123,7 +123,7 @@ func (s *Server) fromToken(ctx context.Context, token string) (auth.Identity, er
 	return auth.Identity{User: user, Revision: users.Revision()}, nil
 }
 
-func fromCertificate(ctx context.Context, rev uint64) auth.Identity {
+func identifyByCertificate(ctx context.Context, rev uint64) auth.Identity {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
 		return auth.Identity{}
@@ -141,60 +141,60 @@ func fromCertificate(ctx context.Context, rev uint64) auth.Identity {
 }
 
 // permissionCheck returns an error if the identity may not make a request.
-type permission func(users *auth.State, by auth.Identity) error
+type permissionCheck func(users *auth.State, identity auth.Identity) error
 
 // authorize identifies the caller and checks its permission. Permissions can change while data is being read,
 // so the caller must call recheck on the result before sending the data. All errors are gRPC status errors.
-func (s *Server) allow(ctx context.Context, check permission) (allowance, error) {
-	by, err := s.identify(ctx)
+func (s *Server) authorize(ctx context.Context, check permissionCheck) (authorization, error) {
+	identity, err := s.identify(ctx)
 	if err != nil {
-		return allowance{}, rpcerr.ToGRPC(err)
+		return authorization{}, rpcerr.ToGRPC(err)
 	}
 	// Reload the auth state. If it has changed since the caller was identified, the check fails because the
 	// identity's revision is stale.
-	users := s.b.Keyspace().Auth()
-	if err := check(users, by); err != nil {
-		return allowance{}, rpcerr.ToGRPC(err)
+	users := s.backend.Keyspace().Auth()
+	if err := check(users, identity); err != nil {
+		return authorization{}, rpcerr.ToGRPC(err)
 	}
-	return allowance{s: s, by: by, identified: users.Enabled()}, nil
+	return authorization{s: s, identity: identity, authWasEnabled: users.Enabled()}, nil
 }
 
 // authorization records a successful permission check so that it can be revalidated.
-type allowance struct {
-	s  *Server
-	by auth.Identity
+type authorization struct {
+	s        *Server
+	identity auth.Identity
 	// authWasEnabled reports whether authentication was enabled at the time of the check.
-	identified bool
+	authWasEnabled bool
 }
 
 // recheck returns an error if users or roles have changed since the permission check.
-func (a allowance) recheck() error {
-	now := a.s.b.Keyspace().Auth()
-	if now.Enabled() && !a.identified {
+func (a authorization) recheck() error {
+	now := a.s.backend.Keyspace().Auth()
+	if now.Enabled() && !a.authWasEnabled {
 		return rpcerr.ToGRPC(auth.ErrUserEmpty)
 	}
-	if err := now.CheckFresh(a.by); err != nil {
+	if err := now.CheckRevision(a.identity); err != nil {
 		return rpcerr.ToGRPC(err)
 	}
 	return nil
 }
 
 // authorizeAdmin is like authorize, for requests that need admin permission.
-func (s *Server) allowAdmin(ctx context.Context) error {
-	_, err := s.allow(ctx, (*auth.State).CheckAdmin)
+func (s *Server) authorizeAdmin(ctx context.Context) error {
+	_, err := s.authorize(ctx, (*auth.State).CheckAdmin)
 	return err
 }
 
 // authorizeRange is like authorize, for reading a key range.
-func (s *Server) allowRange(ctx context.Context, key, end []byte) (allowance, error) {
-	return s.allow(ctx, func(users *auth.State, by auth.Identity) error { return users.CheckRead(by, key, end) })
+func (s *Server) authorizeRange(ctx context.Context, key, end []byte) (authorization, error) {
+	return s.authorize(ctx, func(users *auth.State, identity auth.Identity) error { return users.CheckRead(identity, key, end) })
 }
 
 // authorizeRequest checks the requests whose permission does not depend on keys: those that need admin
 // permission, and those open to any authenticated user. All other requests are checked by their handler or
 // when they are applied.
-func (s *Server) allowCall(ctx context.Context, req any) error {
-	var check permission
+func (s *Server) authorizeRequest(ctx context.Context, req any) error {
+	var check permissionCheck
 	switch r := req.(type) {
 	case *pb.CompactionRequest, *pb.DefragmentRequest, *pb.HashRequest, *pb.HashKVRequest,
 		*pb.MoveLeaderRequest, *pb.DowngradeRequest, *pb.SnapshotRequest,
@@ -205,14 +205,14 @@ func (s *Server) allowCall(ctx context.Context, req any) error {
 	case *pb.AlarmRequest:
 		check = (*auth.State).CheckAdmin
 		if r.Action == pb.AlarmRequest_GET {
-			check = (*auth.State).CheckKnown
+			check = (*auth.State).CheckIdentified
 		}
 	case *pb.StatusRequest, *pb.MemberListRequest, *metastorepb.UpgradeStatusRequest,
 		*pb.LeaseGrantRequest, *pb.LeaseRevokeRequest, *pb.LeaseTimeToLiveRequest:
-		check = (*auth.State).CheckKnown
+		check = (*auth.State).CheckIdentified
 	default:
 		return nil
 	}
-	_, err := s.allow(ctx, check)
+	_, err := s.authorize(ctx, check)
 	return err
 }

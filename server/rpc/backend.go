@@ -19,7 +19,7 @@ type Backend interface {
 	Propose(ctx context.Context, c state.Command) (r state.Result, term uint64, err error)
 	// ProposeAsync is the asynchronous form of Propose. receiver gets the outcome exactly once. The caller
 	// allocates w and can abandon the proposal with w.Cancel.
-	ProposeThen(w *replica.Waiter, c state.Command, receiver replica.Receiver) error
+	ProposeAsync(w *replica.Waiter, c state.Command, receiver replica.Receiver) error
 	// ReadBarrier blocks until Keyspace contains every write that any member acknowledged before the call.
 	ReadBarrier(ctx context.Context) error
 	// CanReadNow reports whether ReadBarrier would return immediately.
@@ -29,9 +29,9 @@ type Backend interface {
 	Keyspace() *state.Keyspace
 	// IsCaughtUp reports whether Keyspace contains every write that this member has ever acknowledged. After a
 	// restart, that takes a moment and requires a leader.
-	Current() bool
+	IsCaughtUp() bool
 	// CaughtUp returns a channel that is closed when IsCaughtUp becomes true.
-	BecomesCurrent() <-chan struct{}
+	CaughtUp() <-chan struct{}
 	Hub() *watch.Hub
 	// Info returns the keyspace's catalog entry.
 	Info() *state.KeyspaceInfo
@@ -39,7 +39,7 @@ type Backend interface {
 	Defragment() error
 	Status() replica.Status
 	// LastLogPosition returns the index and term of the last entry in this member's Raft log, committed or not.
-	LogEnd() (index, term uint64)
+	LastLogPosition() (index, term uint64)
 	// ChangeMembers proposes a membership change and returns the member list once this member has applied it.
 	ChangeMembers(ctx context.Context, c state.MemberChange) ([]state.Member, error)
 	MoveLeader(ctx context.Context, target uint64) error
@@ -51,7 +51,7 @@ type Backend interface {
 	RenewLease(ctx context.Context, id lease.ID) (ttlSeconds int64, err error)
 	LeaseRemaining(ctx context.Context, id lease.ID) (time.Duration, error)
 	// TryRenewLease is the non-blocking form of RenewLease. ok is false if the renewal would block.
-	RenewLeaseAtOnce(id lease.ID) (ttlSeconds int64, ok bool)
+	TryRenewLease(id lease.ID) (ttlSeconds int64, ok bool)
 	// LeaderChanged returns a channel that is closed when the leader changes.
 	LeaderChanged() <-chan struct{}
 }
@@ -61,7 +61,7 @@ type Backend interface {
 type Keyspaces interface {
 	admin.Catalog
 	// BackendFor returns the backend for a keyspace that is Ready.
-	In(k *state.Keyspace) Backend
+	BackendFor(k *state.Keyspace) Backend
 	// LastDeletion returns a value that changes whenever a keyspace is deleted, or 0 if none ever was.
 	LastDeletion() uint64
 }

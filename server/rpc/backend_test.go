@@ -63,10 +63,10 @@ type member struct {
 	hold     chan struct{}
 	barriers int
 	// needsBarrier makes linearizable reads require a ReadBarrier.
-	barred bool
+	needsBarrier bool
 	// blockUntilCanceled makes read barriers block until their context is canceled.
-	untilGone bool
-	bodies    [][]byte // of the commands applied
+	blockUntilCanceled bool
+	bodies             [][]byte // of the commands applied
 }
 
 func newMember(t testing.TB, o watch.Options) *member {
@@ -117,7 +117,7 @@ func (b *member) apply(e state.Entry) (state.EntryResult, error) {
 }
 
 func (b *member) Propose(ctx context.Context, c state.Command) (state.Result, uint64, error) {
-	mayWait(ctx)
+	assertMayBlock(ctx)
 	b.wait()
 	r, err := b.apply(state.Entry{Commands: []state.Command{c}})
 	if err != nil {
@@ -127,19 +127,19 @@ func (b *member) Propose(ctx context.Context, c state.Command) (state.Result, ui
 }
 
 // assertMayBlock aborts the tests if an inline handler is about to block.
-func mayWait(ctx context.Context) {
-	if callOf(ctx).isInline() {
+func assertMayBlock(ctx context.Context) {
+	if callFromContext(ctx).isInline() {
 		panic("an inline call waits")
 	}
 }
 
-func (b *member) ProposeThen(w *replica.Waiter, c state.Command, receiver replica.Receiver) error {
-	if err := replica.NewProposals(state.Origin{}).AddThen(w, c, receiver); err != nil {
+func (b *member) ProposeAsync(w *replica.Waiter, c state.Command, receiver replica.Receiver) error {
+	if err := replica.NewProposals(state.Origin{}).AddAsync(w, c, receiver); err != nil {
 		return err
 	}
 	go func() {
 		r, _, err := b.Propose(context.Background(), c)
-		w.End(replica.Reply{Result: r, Err: err})
+		w.Cancel(replica.Reply{Result: r, Err: err})
 	}()
 	return nil
 }
@@ -154,14 +154,14 @@ func (b *member) wait() {
 }
 
 func (b *member) ReadBarrier(ctx context.Context) error {
-	mayWait(ctx)
+	assertMayBlock(ctx)
 	b.wait()
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	b.mu.Lock()
 	b.barriers++
-	err, untilGone := b.fail, b.untilGone
+	err, untilGone := b.fail, b.blockUntilCanceled
 	b.mu.Unlock()
 	if untilGone {
 		<-ctx.Done()
@@ -173,7 +173,7 @@ func (b *member) ReadBarrier(ctx context.Context) error {
 func (b *member) CanReadNow() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.barred || b.fail != nil || b.hold != nil || !b.status.IsLeader() || b.status.Learner {
+	if b.needsBarrier || b.fail != nil || b.hold != nil || !b.status.IsLeader() || b.status.Learner {
 		return false
 	}
 	b.barriers++
@@ -192,11 +192,11 @@ func (b *member) Status() replica.Status {
 	return b.status
 }
 
-func (b *member) Current() bool { return !b.old.Load() }
+func (b *member) IsCaughtUp() bool { return !b.old.Load() }
 
-func (b *member) BecomesCurrent() <-chan struct{} { return b.current }
+func (b *member) CaughtUp() <-chan struct{} { return b.current }
 
-func (b *member) LogEnd() (index, term uint64) { return 42, 7 }
+func (b *member) LastLogPosition() (index, term uint64) { return 42, 7 }
 
 func (b *member) ChangeMembers(_ context.Context, c state.MemberChange) ([]state.Member, error) {
 	if err := b.m.CheckChange(c); err != nil {
@@ -241,7 +241,7 @@ func (b *member) RenewLease(_ context.Context, id lease.ID) (int64, error) {
 	return b.m.Leases().Renew(id, time.Now())
 }
 
-func (b *member) RenewLeaseAtOnce(id lease.ID) (int64, bool) {
+func (b *member) TryRenewLease(id lease.ID) (int64, bool) {
 	ttl, err := b.m.Leases().Renew(id, time.Now())
 	return ttl, err == nil
 }
@@ -275,7 +275,7 @@ func (b *member) setFail(err error) {
 }
 
 // testServer is a member that listens on a port, with a client connected to it.
-type served struct {
+type testServer struct {
 	*member
 	s      *Server
 	client *clientv3.Client
@@ -283,12 +283,12 @@ type served struct {
 	addr   string
 }
 
-func serve(t *testing.T, o Options, wo watch.Options) *served {
+func serve(t *testing.T, o Options, wo watch.Options) *testServer {
 	t.Helper()
 	return serveWith(t, o, wo, func(*grpcserver.Options) {})
 }
 
-func serveWith(t *testing.T, o Options, wo watch.Options, change func(*grpcserver.Options)) *served {
+func serveWith(t *testing.T, o Options, wo watch.Options, change func(*grpcserver.Options)) *testServer {
 	t.Helper()
 	b := newMember(t, wo)
 	s, err := New(b, o)
@@ -317,5 +317,5 @@ func serveWith(t *testing.T, o Options, wo watch.Options, change func(*grpcserve
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	return &served{member: b, s: s, client: c, conn: c.ActiveConnection(), addr: lis.Addr().String()}
+	return &testServer{member: b, s: s, client: c, conn: c.ActiveConnection(), addr: lis.Addr().String()}
 }

@@ -11,17 +11,17 @@ import (
 
 // readBatcher lets inline linearizable reads share one ReadBarrier. Starting a goroutine per read would cost
 // more than the read itself.
-type barrier struct {
+type readBatcher struct {
 	s *Server
 
 	mu sync.Mutex
 	// next collects the reads that arrived after the last ReadBarrier started. It is nil if there are none.
-	next    *barredReads
+	next    *readBatch
 	running bool
 }
 
 // readBatch is a set of reads that wait for the same ReadBarrier.
-type barredReads struct {
+type readBatch struct {
 	reads []*unaryCall
 	// waiting counts the reads that their clients have not canceled.
 	waiting int
@@ -32,14 +32,14 @@ type barredReads struct {
 
 // wait blocks until the state contains every write that was acknowledged before the call. An inline call is
 // suspended instead of blocked. The error can be returned to the client.
-func (b *barrier) wait(ctx context.Context) (err error) {
-	switch c := callOf(ctx); {
-	case c != nil && c.barred:
+func (b *readBatcher) wait(ctx context.Context) (err error) {
+	switch c := callFromContext(ctx); {
+	case c != nil && c.barrierDone:
 		err = c.barrierErr
 	case !c.isInline():
-		err = b.s.b.ReadBarrier(ctx)
-	case !b.s.b.CanReadNow():
-		return c.stop(readBarrier)
+		err = b.s.backend.ReadBarrier(ctx)
+	case !b.s.backend.CanReadNow():
+		return c.suspend(needsReadBarrier)
 	}
 	if err != nil {
 		return rpcerr.ToGRPC(err)
@@ -48,82 +48,82 @@ func (b *barrier) wait(ctx context.Context) (err error) {
 }
 
 // add queues a suspended inline call for the next ReadBarrier.
-func (b *barrier) add(c *unaryCall) {
+func (b *readBatcher) add(c *unaryCall) {
 	d := c.deferred
 	b.mu.Lock()
 	if b.next == nil {
-		b.next = new(barredReads)
+		b.next = new(readBatch)
 	}
-	all := b.next
-	all.reads = append(all.reads, c)
-	all.waiting++
+	batch := b.next
+	batch.reads = append(batch.reads, c)
+	batch.waiting++
 	first := !b.running
 	b.running = true
 	b.mu.Unlock()
 	if first {
 		d.Go(b.run)
 	}
-	d.Forget(&forgottenRead{b, all, d}) // after this, d may be reused for another RPC
+	d.NotifyOnCancel(&readCancelListener{b, batch, d}) // after this, d may be reused for another RPC
 }
 
 // readCancelListener handles the cancellation of one read in a batch.
-type forgottenRead struct {
-	*barrier
-	all  *barredReads
-	call *grpcserver.Deferred
+type readCancelListener struct {
+	*readBatcher
+	batch *readBatch
+	call  *grpcserver.DeferredCall
 }
 
 // OnCancel implements grpcserver.CancelListener. It ends the RPC immediately, because a connection may have
 // only a limited number of canceled RPCs outstanding.
-func (r *forgottenRead) Forgotten() {
-	r.call.Answer(nil, context.Canceled)
+func (r *readCancelListener) OnCancel() {
+	r.call.Respond(nil, context.Canceled)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.all.waiting--; r.all.waiting == 0 && r.all.cancel != nil {
-		r.all.cancel()
+	if r.batch.waiting--; r.batch.waiting == 0 && r.batch.cancel != nil {
+		r.batch.cancel()
 	}
 }
 
 // run serves batches until no reads are queued.
-func (b *barrier) run() {
+func (b *readBatcher) run() {
 	for {
-		ctx, all := b.begin()
-		if all == nil {
+		ctx, batch := b.takeBatch()
+		if batch == nil {
 			return
 		}
-		b.answer(ctx, all)
-		all.cancel()
+		b.serveBatch(ctx, batch)
+		batch.cancel()
 	}
 }
 
 // takeBatch closes the pending batch to new reads and returns it. It returns nil if no reads are queued.
-func (b *barrier) begin() (context.Context, *barredReads) {
+func (b *readBatcher) takeBatch() (context.Context, *readBatch) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	all := b.next
-	b.next, b.running = nil, all != nil
-	if all == nil {
+	batch := b.next
+	b.next, b.running = nil, batch != nil
+	if batch == nil {
 		return nil, nil
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	if all.cancel = cancel; all.waiting == 0 {
+	if batch.cancel = cancel; batch.waiting == 0 {
 		cancel()
 	}
-	return ctx, all
+	return ctx, batch
 }
 
 // serveBatch waits for one ReadBarrier and then reruns the handler of each read in the batch.
-func (b *barrier) answer(ctx context.Context, all *barredReads) {
-	barrierErr := b.s.b.ReadBarrier(ctx)
-	memory := spareMemory.Get().(*state.RangeMemory)
-	defer spareMemory.Put(memory)
-	for _, c := range all.reads {
-		c.barred, c.barrierErr, c.memory = true, barrierErr, memory
-		if resp, err := c.serve(); c.hasStopped() {
-			c.goOn()
+func (b *readBatcher) serveBatch(ctx context.Context, batch *readBatch) {
+	barrierErr := b.s.backend.ReadBarrier(ctx)
+	memory := rangeMemoryPool.Get().(*state.RangeMemory)
+	defer rangeMemoryPool.Put(memory)
+	for _, c := range batch.reads {
+		c.barrierDone, c.barrierErr, c.memory = true, barrierErr, memory
+		if resp, err := c.serve(); c.isSuspended() {
+			c.resume()
 		} else {
-			c.deferred.Answer(c.end(resp, err))
-			spareCalls.Put(c)
+			c.deferred.Respond(c.end(resp, err))
+			callPool.Put(c)
 		}
 	}
 }

@@ -14,10 +14,10 @@ import (
 )
 
 // A client cancels its read before the read barrier starts. The other reads in the batch must still succeed.
-func TestReadBesideOneThatWasGivenUp(t *testing.T) {
+func TestCanceledReadDoesNotFailBatch(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	s.mu.Lock()
-	s.barred, s.hold = true, make(chan struct{})
+	s.needsBarrier, s.hold = true, make(chan struct{})
 	s.mu.Unlock()
 	conn, err := grpc.NewClient(s.addr, grpc.WithTransportCredentials(insecure.NewCredentials())) // a raw connection does not retry
 	if err != nil {
@@ -33,26 +33,26 @@ func TestReadBesideOneThatWasGivenUp(t *testing.T) {
 		}()
 		return done
 	}
-	next := func(ok func(*barredReads) bool) {
+	next := func(ok func(*readBatch) bool) {
 		t.Helper()
 		eventually(t, func() bool {
-			s.s.barrier.mu.Lock()
-			defer s.s.barrier.mu.Unlock()
-			return s.s.barrier.running && ok(s.s.barrier.next)
+			s.s.readBatcher.mu.Lock()
+			defer s.s.readBatcher.mu.Unlock()
+			return s.s.readBatcher.running && ok(s.s.readBatcher.next)
 		})
 	}
 	first := read(t.Context())
-	next(func(r *barredReads) bool { return r == nil }) // the read barrier has started
+	next(func(r *readBatch) bool { return r == nil }) // the read barrier has started
 	ctx, cancel := context.WithCancel(t.Context())
 	impatient := read(ctx)
-	next(func(r *barredReads) bool { return r != nil && len(r.reads) == 1 })
+	next(func(r *readBatch) bool { return r != nil && len(r.reads) == 1 })
 	cancel()
 	if err := <-impatient; status.Code(err) != codes.Canceled {
 		t.Errorf("the read that was given up: %v", err)
 	}
-	next(func(r *barredReads) bool { return r.waiting == 0 })
+	next(func(r *readBatch) bool { return r.waiting == 0 })
 	patient := read(t.Context())
-	next(func(r *barredReads) bool { return len(r.reads) == 2 })
+	next(func(r *readBatch) bool { return len(r.reads) == 2 })
 	close(s.hold)
 	for name, done := range map[string]<-chan error{"the first": first, "the patient": patient} {
 		if err := <-done; err != nil {

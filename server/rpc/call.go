@@ -22,16 +22,16 @@ import (
 // reserves memory for the response as it reads, and end adjusts the reservation to the response's actual
 // size.
 type unaryCall struct {
-	callFacts
+	callInfo
 	reservation budget.Reservation
 	// extraKVs holds the encoded key-value pairs of a large response, which are sent after the message.
-	more codec.Pairs
+	extraKVs codec.EncodedKVs
 
 	handler grpc.UnaryHandler
 	// rateTokens is the number of tokens taken from the keyspace's rate limiter. The RPC may not run before
 	// notBefore, which is zero if the RPC is not throttled.
-	turns  int
-	turnAt time.Time
+	rateTokens int
+	notBefore  time.Time
 	// admitted is set once routing and admission have passed, so that a resumed call only reruns the handler.
 	admitted bool
 
@@ -39,15 +39,15 @@ type unaryCall struct {
 }
 
 // callInfo is the part of a unaryCall that is needed to complete the RPC.
-type callFacts struct {
+type callInfo struct {
 	context.Context
 	// s is the Server of the RPC's keyspace, or of the default keyspace until the RPC is routed.
-	s       *Server
-	header  *callHeader
-	request any
-	begin   time.Time
+	s         *Server
+	header    *callHeader
+	request   any
+	startTime time.Time
 	// policy is the keyspace's access policy that admitted the caller.
-	rules *access.Rules
+	policy *access.Policy
 }
 
 // start initializes c for an RPC that s has received, and counts the RPC.
@@ -55,15 +55,15 @@ func (c *unaryCall) start(ctx context.Context, s *Server, h *callHeader, request
 	h.method.Started.Inc()
 	h.method.Received.Inc()
 	*c = unaryCall{
-		callFacts:   callFacts{Context: ctx, s: s, header: h, request: request, begin: time.Now()},
-		reservation: s.reservation(ctx, s.responses), handler: handler,
+		callInfo:    callInfo{Context: ctx, s: s, header: h, request: request, startTime: time.Now()},
+		reservation: s.newReservation(ctx, s.responseBudget), handler: handler,
 	}
 }
 
 // unaryInterceptor serves a unary RPC that runs on its own goroutine from the start.
-func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+func (s *Server) unaryInterceptor(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	c := new(unaryCall)
-	c.start(ctx, s, s.readHeader(ctx, info.FullMethod, "unary"), request, handler)
+	c.start(ctx, s, s.parseHeader(ctx, info.FullMethod, "unary"), request, handler)
 	return c.end(c.serve())
 }
 
@@ -71,7 +71,7 @@ func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerI
 // suspended, serve is called again to resume it.
 func (c *unaryCall) serve() (any, error) {
 	if !c.admitted {
-		if err := c.enterKeyspace(); err != nil {
+		if err := c.routeToKeyspace(); err != nil {
 			return nil, err
 		}
 		if err := c.admit(); err != nil {
@@ -86,34 +86,34 @@ func (c *unaryCall) serve() (any, error) {
 // RPCs that require a leader while there is none, and RPCs for which the caller lacks permission.
 func (c *unaryCall) admit() error {
 	s := c.s
-	if !s.b.Current() {
+	if !s.backend.IsCaughtUp() {
 		switch c.request.(type) {
 		case *healthpb.HealthCheckRequest:
 		case *pb.StatusRequest:
-			s.tellStatus(c)
+			s.setStatusHeaders(c)
 			return rpctypes.ErrGRPCNoLeader
 		default:
-			if err := mustStop(c); err != nil {
+			if err := suspendIfInline(c); err != nil {
 				return err
 			}
-			patience, cancel := context.WithTimeout(c, currentTimeout)
+			waitCtx, cancel := context.WithTimeout(c, catchUpTimeout)
 			defer cancel()
-			if err := s.untilCurrent(patience); err != nil {
+			if err := s.waitUntilCaughtUp(waitCtx); err != nil {
 				return err
 			}
 		}
 	}
-	st := s.b.Status()
+	st := s.backend.Status()
 	if st.Learner && !servedByLearner(c.request) {
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
 	if st.Leader == 0 && c.isInline() { // the wait could be long, and readBatcher does not enforce deadlines
-		return c.stop(ownGoroutine)
+		return c.suspend(needsGoroutine)
 	}
 	if err := c.header.admit(st.Leader); err != nil {
 		return err
 	}
-	return s.allowCall(c, c.request)
+	return s.authorizeRequest(c, c.request)
 }
 
 func servedByLearner(req any) bool {
@@ -127,18 +127,18 @@ func servedByLearner(req any) bool {
 }
 
 // requestStartTime returns the start time of c if request is c's own request, and the current time otherwise.
-func beginOf(c *unaryCall, request any) time.Time {
+func requestStartTime(c *unaryCall, request any) time.Time {
 	if c != nil && c.request == request {
-		return c.begin
+		return c.startTime
 	}
 	return time.Now()
 }
 
 // newReservation returns an empty reservation in the given budget, attributed to the keyspace of s.
-func (s *Server) reservation(ctx context.Context, of *budget.Budget) budget.Reservation {
-	d := of.Reservation(ctx)
-	if s.keyspace != nil {
-		d.In(s.keyspace.id())
+func (s *Server) newReservation(ctx context.Context, from *budget.Budget) budget.Reservation {
+	d := from.NewReservation(ctx)
+	if s.tenant != nil {
+		d.SetKeyspace(s.tenant.id())
 	}
 	return d
 }
@@ -154,7 +154,7 @@ func (c *unaryCall) Value(key any) any {
 }
 
 // callFromContext returns the unary RPC that ctx belongs to, or nil.
-func callOf(ctx context.Context) *unaryCall {
+func callFromContext(ctx context.Context) *unaryCall {
 	c, ok := ctx.(*unaryCall)
 	if !ok {
 		c, _ = ctx.Value(callKey{}).(*unaryCall)
@@ -163,8 +163,8 @@ func callOf(ctx context.Context) *unaryCall {
 }
 
 // responseReservation returns the memory reservation for the response of the unary RPC in ctx, or nil.
-func reservationOf(ctx context.Context) *budget.Reservation {
-	if c := callOf(ctx); c != nil {
+func responseReservation(ctx context.Context) *budget.Reservation {
+	if c := callFromContext(ctx); c != nil {
 		return &c.reservation
 	}
 	return nil
@@ -172,7 +172,7 @@ func reservationOf(ctx context.Context) *budget.Reservation {
 
 // growFunc returns the callback that reserves memory while the response is read. It returns nil if c is nil
 // or inline; inline calls read only small values.
-func (c *unaryCall) grow() state.Grow {
+func (c *unaryCall) growFunc() state.ReserveFunc {
 	if c == nil || c.isInline() {
 		return nil
 	}
@@ -182,40 +182,40 @@ func (c *unaryCall) grow() state.Grow {
 // end records metrics, logs the RPC if necessary, and returns the values to hand to gRPC. Every unary RPC
 // ends here.
 func (c *unaryCall) end(resp any, err error) (any, error) {
-	if api := c.s.keyspace; api != nil {
-		err = api.outcome(err)
-		r := api.rules()
-		r.Charge(c.answerBytes(resp))
-		if err == nil && r != c.rules && onlyReads(c.request) {
-			if err = api.checkCaller(c.Context, false); err != nil {
+	if api := c.s.tenant; api != nil {
+		err = api.translateError(err)
+		r := api.policy()
+		r.ChargeResponse(c.responseBytes(resp))
+		if err == nil && r != c.policy && isReadOnlyRequest(c.request) {
+			if err = api.checkClientCert(c.Context, false); err != nil {
 				resp = nil
 			}
 		}
 	}
-	if took := time.Since(c.begin); c.s.ended(c.header.method, took, err) {
+	if took := time.Since(c.startTime); c.s.recordCall(c.header.method, took, err) {
 		c.log(resp, took)
 	}
 	m, ok := resp.(proto.Message)
-	if err != nil || !ok || len(c.more) == 0 && codec.IsSmall(m) || !m.ProtoReflect().IsValid() {
+	if err != nil || !ok || len(c.extraKVs) == 0 && codec.IsSmall(m) || !m.ProtoReflect().IsValid() {
 		c.reservation.Release()
 		return resp, err
 	}
-	return codec.Reserve(m, c.more, &c.reservation), nil
+	return codec.WithReservation(m, c.extraKVs, &c.reservation), nil
 }
 
 // responseBytes returns the size that is charged against the keyspace's rate limit. Inline calls and most
 // writes have no reservation, so their size is estimated from the response.
-func (c *unaryCall) answerBytes(resp any) int64 {
+func (c *unaryCall) responseBytes(resp any) int64 {
 	m, ok := resp.(proto.Message)
 	if c.reservation.SizeBytes() > 0 || !ok {
 		return c.reservation.SizeBytes()
 	}
-	return int64(codec.AboutBytes(m))
+	return int64(codec.EstimateSize(m))
 }
 
 // isReadOnlyRequest reports whether a request reads keys and changes nothing. Only such a request may fail
 // after its handler has succeeded; for a write, the client would wrongly conclude that nothing changed.
-func onlyReads(request any) bool {
+func isReadOnlyRequest(request any) bool {
 	switch r := request.(type) {
 	case *pb.RangeRequest, *metastorepb.ChangesRequest:
 		return true

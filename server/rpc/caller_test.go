@@ -18,7 +18,7 @@ import (
 )
 
 // eachScheme runs a test with both kinds of tokens. expire makes all tokens expire.
-func eachScheme(t *testing.T, test func(t *testing.T, a *authed, expire func())) {
+func eachScheme(t *testing.T, test func(t *testing.T, a *authEnabledServer, expire func())) {
 	t.Run("simple", func(t *testing.T) {
 		a := serveAuthed(t, auth.Scheme{})
 		test(t, a, a.m.Tokens().Clear)
@@ -41,7 +41,7 @@ func eachScheme(t *testing.T, test func(t *testing.T, a *authed, expire func()))
 
 // holdLock takes the lock "a" and the election "b" with lease 1, and waits for both
 // with lease 2 as a user.
-func (a *authed) holdLock(t *testing.T, root, user context.Context) (lock, campaign <-chan answer) {
+func (a *authEnabledServer) holdLock(t *testing.T, root, user context.Context) (lock, campaign <-chan asyncResult) {
 	t.Helper()
 	s := &script{t: t, ctx: root, conn: a.raw}
 	s.grant(1)
@@ -66,7 +66,7 @@ func (a *authed) holdLock(t *testing.T, root, user context.Context) (lock, campa
 // A client can wait for a lock beyond its token's lifetime, even if users and roles change meanwhile. An
 // election observer still learns of the next leader.
 func TestWaitersOutliveTheirTokens(t *testing.T) {
-	eachScheme(t, func(t *testing.T, a *authed, expire func()) {
+	eachScheme(t, func(t *testing.T, a *authEnabledServer, expire func()) {
 		user := a.as(t, "u", "secret")
 		lock, campaign := a.holdLock(t, a.as(t, "root", "top-secret"), user)
 		observer, err := v3electionpb.NewElectionClient(a.raw).Observe(user, &v3electionpb.LeaderRequest{Name: []byte("b")})
@@ -86,7 +86,7 @@ func TestWaitersOutliveTheirTokens(t *testing.T) {
 			t.Fatal(err)
 		}
 		(&script{t: t, ctx: a.as(t, "root", "top-secret"), conn: a.raw}).revoke(1)
-		for what, c := range map[string]<-chan answer{"lock": lock, "campaign": campaign} {
+		for what, c := range map[string]<-chan asyncResult{"lock": lock, "campaign": campaign} {
 			if got := <-c; got.err != nil {
 				t.Errorf("%s: %v", what, got.err)
 			}
@@ -96,8 +96,8 @@ func TestWaitersOutliveTheirTokens(t *testing.T) {
 }
 
 // A pending Lock fails if its user's password changes.
-func TestWaitersAreStillTheUser(t *testing.T) {
-	eachScheme(t, func(t *testing.T, a *authed, expire func()) {
+func TestPasswordChangeFailsWaiters(t *testing.T) {
+	eachScheme(t, func(t *testing.T, a *authEnabledServer, expire func()) {
 		lock, campaign := a.holdLock(t, a.as(t, "root", "top-secret"), a.as(t, "u", "secret"))
 		expire()
 		root := a.as(t, "root", "top-secret")
@@ -105,7 +105,7 @@ func TestWaitersAreStillTheUser(t *testing.T) {
 			t.Fatal(err)
 		}
 		(&script{t: t, ctx: a.as(t, "root", "top-secret"), conn: a.raw}).revoke(1)
-		for what, c := range map[string]<-chan answer{"lock": lock, "campaign": campaign} {
+		for what, c := range map[string]<-chan asyncResult{"lock": lock, "campaign": campaign} {
 			if got := <-c; status.Convert(got.err).Message() != rpctypes.ErrorDesc(rpctypes.ErrGRPCInvalidAuthToken) {
 				t.Errorf("%s: %v, %v", what, got.m, got.err)
 			}
@@ -116,7 +116,7 @@ func TestWaitersAreStillTheUser(t *testing.T) {
 // A stream keeps its user after the token has expired, so it can still renew leases and create watches.
 // The user's permission is checked each time.
 func TestStreamsOutliveTheirTokens(t *testing.T) {
-	eachScheme(t, func(t *testing.T, a *authed, expire func()) {
+	eachScheme(t, func(t *testing.T, a *authEnabledServer, expire func()) {
 		s := &script{t: t, ctx: a.as(t, "root", "top-secret"), conn: a.raw}
 		s.grant(1)
 		user := a.as(t, "u", "secret")
@@ -137,13 +137,13 @@ func TestStreamsOutliveTheirTokens(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		create := func(what, key string, allowed bool) {
+		create := func(what, key string, authz bool) {
 			t.Helper()
 			r := &pb.WatchCreateRequest{Key: []byte(key)}
 			if err := watches.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}}); err != nil {
 				t.Fatal(err)
 			}
-			if r, err := watches.Recv(); err != nil || !r.Created || r.Canceled == allowed {
+			if r, err := watches.Recv(); err != nil || !r.Created || r.Canceled == authz {
 				t.Errorf("watch %s: %v, %v", what, r, err)
 			}
 		}

@@ -19,46 +19,46 @@ import (
 
 // checkClientCert verifies that the keyspace still trusts the caller's certificate, and forces a reconnect if
 // it does not. started must be true if the RPC may already have had an effect.
-func (a *keyspaceAPI) checkCaller(ctx context.Context, begun bool) error {
+func (a *tenantAPI) checkClientCert(ctx context.Context, started bool) error {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
-		return a.rules().CheckTLS(nil)
+		return a.policy().CheckTLS(nil)
 	}
 	if httpapi.IsGateway(p) {
 		return nil // the gateway checks the certificate of its own client
 	}
 	info, ok := p.AuthInfo.(credentials.TLSInfo)
 	if !ok {
-		return a.rules().CheckTLS(nil)
+		return a.policy().CheckTLS(nil)
 	}
-	err := a.rules().CheckTLS(&info.State)
+	err := a.policy().CheckTLS(&info.State)
 	if err == nil {
 		return nil
 	}
-	if err := mustStop(ctx); err != nil { // ForceReconnect needs a handler context, which an inline call lacks
+	if err := suspendIfInline(ctx); err != nil { // ForceReconnect needs a handler context, which an inline call lacks
 		return err
 	}
-	grpcserver.Dismiss(ctx, begun)
+	grpcserver.ForceReconnect(ctx, started)
 	return err
 }
 
 // ClientCAs returns the client CA pool of the keyspace that the TLS server name (SNI) selects. It returns nil
 // if the member's own CA bundle applies.
-func (s *Server) ClientAuthorities(serverName string) *x509.CertPool {
-	api := s.handshakeKeyspace(serverName)
+func (s *Server) ClientCAs(serverName string) *x509.CertPool {
+	api := s.keyspaceForServerName(serverName)
 	if api == nil {
 		return nil
 	}
-	return api.rules().ClientAuthorities()
+	return api.policy().ClientCAs()
 }
 
 // keyspaceForServerName returns the keyspace that a TLS server name selects. It returns nil for the default
 // keyspace and for unknown names.
-func (s *Server) handshakeKeyspace(serverName string) *keyspaceAPI {
+func (s *Server) keyspaceForServerName(serverName string) *tenantAPI {
 	if s.router == nil {
 		return nil
 	}
-	if name, in := s.router.nameIn(serverName); in {
+	if name, inDomain := s.router.parseHost(serverName); inDomain {
 		return s.router.find(name)
 	}
 	return nil
@@ -67,13 +67,13 @@ func (s *Server) handshakeKeyspace(serverName string) *keyspaceAPI {
 // DisconnectUntrustedClients closes connections whose client certificate is no longer trusted, even if the
 // client is idle. It runs until stop is closed. changed returns a channel that is closed when keyspace
 // settings change.
-func (s *Server) EndStale(g *grpcserver.Server, changed func() <-chan struct{}, stop <-chan struct{}) {
+func (s *Server) DisconnectUntrustedClients(g *grpcserver.Server, changed func() <-chan struct{}, stop <-chan struct{}) {
 	for {
 		next := changed()
-		g.Dismiss(func(ctx context.Context) bool {
+		g.ForceReconnect(func(ctx context.Context) bool {
 			p, _ := peer.FromContext(ctx)
 			info, ok := p.AuthInfo.(credentials.TLSInfo)
-			return ok && s.isStale(&info.State)
+			return ok && s.isUntrustedClient(&info.State)
 		})
 		select {
 		case <-next:
@@ -83,7 +83,7 @@ func (s *Server) EndStale(g *grpcserver.Server, changed func() <-chan struct{}, 
 	}
 }
 
-func (s *Server) isStale(c *tls.ConnectionState) bool {
-	api := s.handshakeKeyspace(c.ServerName)
-	return api != nil && api.rules().CheckTLS(c) != nil
+func (s *Server) isUntrustedClient(c *tls.ConnectionState) bool {
+	api := s.keyspaceForServerName(c.ServerName)
+	return api != nil && api.policy().CheckTLS(c) != nil
 }

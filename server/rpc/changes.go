@@ -11,7 +11,7 @@ import (
 
 const (
 	// maxChangesBytes is the approximate size limit of a ChangesResponse.
-	changesBytes = 1 << 20
+	maxChangesBytes = 1 << 20
 	// maxChangesReads limits the concurrent change feed reads per keyspace.
 	maxChangesReads = 2
 )
@@ -23,29 +23,29 @@ type changesServer struct {
 }
 
 func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest) (resp *metastorepb.ChangesResponse, err error) {
-	if err := s.allowAdmin(ctx); err != nil {
+	if err := s.authorizeAdmin(ctx); err != nil {
 		return nil, err
 	}
 	sources, err := s.sources(ctx)
 	if err != nil {
 		return nil, err
 	}
-	err = within(ctx, s.changesReads, func() (err error) {
-		maxBytes, room := int(min(changesBytes, s.responses.LargestBytes()/4)), reservationOf(ctx)
-		defer room.Release() // the finished response makes its own reservation of the actual size
-		if err := room.Grow(maxBytes); err != nil {
+	err = withSlot(ctx, s.changesReadSlots, func() (err error) {
+		maxBytes, reservation := int(min(maxChangesBytes, s.responseBudget.MaxReservationBytes()/4)), responseReservation(ctx)
+		defer reservation.Release() // the finished response makes its own reservation of the actual size
+		if err := reservation.Grow(maxBytes); err != nil {
 			return err
 		}
-		resp, err = changefeed.Read(sources, r, changefeed.ReadOptions{ClusterID: s.b.Status().ClusterID, MaxBytes: maxBytes, Now: s.now()})
+		resp, err = changefeed.Read(sources, r, changefeed.ReadOptions{ClusterID: s.backend.Status().ClusterID, MaxBytes: maxBytes, Now: s.now()})
 		return err
 	})
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	if err := s.allowAdmin(ctx); err != nil { // the permission may have been revoked during the read
+	if err := s.authorizeAdmin(ctx); err != nil { // the permission may have been revoked during the read
 		return nil, err
 	}
-	if since := s.o.DataSinceMillis; since != 0 {
+	if since := s.opts.DataSinceMillis; since != 0 {
 		resp.DataSince, resp.DataAgeMillis = since, s.now().UnixMilli()-since
 	}
 	return resp, nil
@@ -53,16 +53,16 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 
 // sources returns the keyspaces in the caller's change feed, after a read barrier on each of them.
 func (s *changesServer) sources(ctx context.Context) ([]changefeed.Source, error) {
-	own, err := s.readable(ctx, false)
+	own, err := s.readState(ctx, false)
 	if err != nil {
 		return nil, err
 	}
 	var catalog changefeed.Catalog
 	if s.router != nil {
-		catalog = s.o.Keyspaces
+		catalog = s.opts.Keyspaces
 	}
 	all, err := changefeed.Sources(ctx, own, catalog, func(ctx context.Context, k *state.Keyspace) error {
-		return s.o.Keyspaces.In(k).ReadBarrier(ctx)
+		return s.opts.Keyspaces.BackendFor(k).ReadBarrier(ctx)
 	})
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)

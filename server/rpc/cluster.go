@@ -25,25 +25,25 @@ func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (
 	if err != nil {
 		return nil, rpctypes.ErrGRPCMemberBadURLs
 	}
-	if err := s.allowAdmin(ctx); err != nil {
+	if err := s.authorizeAdmin(ctx); err != nil {
 		return nil, err
 	}
-	m := state.Member{ID: s.freeMemberID(), PeerURLs: urls.StringSlice(), Learner: r.IsLearner}
+	m := state.Member{ID: s.unusedMemberID(), PeerURLs: urls.StringSlice(), Learner: r.IsLearner}
 	kind := state.AddVoter
 	if r.IsLearner {
 		kind = state.AddLearner
 	}
-	members, err := s.b.ChangeMembers(ctx, state.MemberChange{Kind: kind, Member: m})
+	members, err := s.backend.ChangeMembers(ctx, state.MemberChange{Kind: kind, Member: m})
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	return &pb.MemberAddResponse{Header: s.header(), Member: wireMember(m), Members: wireMembers(members)}, nil
+	return &pb.MemberAddResponse{Header: s.header(), Member: memberToProto(m), Members: membersToProto(members)}, nil
 }
 
 // unusedMemberID returns an ID that no current or removed member has. The top bit is clear because the raft
 // library reserves some of the highest IDs.
-func (s *clusterServer) freeMemberID() uint64 {
-	m := s.b.Keyspace()
+func (s *clusterServer) unusedMemberID() uint64 {
+	m := s.backend.Keyspace()
 	for {
 		id := 1 + rand.Uint64N(math.MaxInt64)
 		if _, taken := m.Member(id); !taken && !m.Removed(id) {
@@ -53,30 +53,30 @@ func (s *clusterServer) freeMemberID() uint64 {
 }
 
 func (s *clusterServer) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
-	members, err := s.b.ChangeMembers(ctx, state.MemberChange{Kind: state.Remove, Member: state.Member{ID: r.ID}})
+	members, err := s.backend.ChangeMembers(ctx, state.MemberChange{Kind: state.Remove, Member: state.Member{ID: r.ID}})
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	return &pb.MemberRemoveResponse{Header: s.header(), Members: wireMembers(members)}, nil
+	return &pb.MemberRemoveResponse{Header: s.header(), Members: membersToProto(members)}, nil
 }
 
 func (s *clusterServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
-	members, err := s.b.ChangeMembers(ctx, state.MemberChange{Kind: state.Promote, Member: state.Member{ID: r.ID}})
+	members, err := s.backend.ChangeMembers(ctx, state.MemberChange{Kind: state.Promote, Member: state.Member{ID: r.ID}})
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	return &pb.MemberPromoteResponse{Header: s.header(), Members: wireMembers(members)}, nil
+	return &pb.MemberPromoteResponse{Header: s.header(), Members: membersToProto(members)}, nil
 }
 
 // MemberUpdate rejects invalid URLs, but only after all other checks. etcd accepts invalid URLs and then
 // fails to restart.
 func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
-	if err := s.allowAdmin(ctx); err != nil {
+	if err := s.authorizeAdmin(ctx); err != nil {
 		return nil, err
 	}
 	urls, err := types.NewURLs(r.PeerURLs)
 	if err != nil {
-		m, err := s.readable(ctx, false)
+		m, err := s.readState(ctx, false)
 		if err != nil {
 			return nil, err
 		}
@@ -89,18 +89,18 @@ func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequ
 	if _, err := s.propose(ctx, state.KindMemberUpdate, m); err != nil {
 		return nil, err
 	}
-	return &pb.MemberUpdateResponse{Header: s.header(), Members: wireMembers(s.b.Keyspace().Members())}, nil
+	return &pb.MemberUpdateResponse{Header: s.header(), Members: membersToProto(s.backend.Keyspace().Members())}, nil
 }
 
 func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
-	m, err := s.readable(ctx, !r.Linearizable)
+	m, err := s.readState(ctx, !r.Linearizable)
 	if err != nil {
 		return nil, err
 	}
-	members := wireMembers(m.Members())
-	if s.keyspace != nil {
+	members := membersToProto(m.Members())
+	if s.tenant != nil {
 		// Clients connect to these URLs, so they must route to the same keyspace.
-		url := s.keyspace.url(ctx)
+		url := s.tenant.clientURLs(ctx)
 		for _, m := range members {
 			m.PeerURLs, m.ClientURLs = nil, url
 		}
@@ -108,14 +108,14 @@ func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 	return &pb.MemberListResponse{Header: s.header(), Members: members}, nil
 }
 
-func wireMembers(members []state.Member) []*pb.Member {
+func membersToProto(members []state.Member) []*pb.Member {
 	out := make([]*pb.Member, len(members))
 	for i, m := range members {
-		out[i] = wireMember(m)
+		out[i] = memberToProto(m)
 	}
 	return out
 }
 
-func wireMember(m state.Member) *pb.Member {
+func memberToProto(m state.Member) *pb.Member {
 	return &pb.Member{ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs, IsLearner: m.Learner}
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // pingUntilGoAway pings continuously until the server sends GOAWAY, and returns the reason.
-func pingUntilAway(t *testing.T, addr string) (code http2.ErrCode, text string) {
+func pingUntilGoAway(t *testing.T, addr string) (code http2.ErrCode, text string) {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -55,11 +55,11 @@ func pingUntilAway(t *testing.T, addr string) (code http2.ErrCode, text string) 
 func TestTooManyPings(t *testing.T) {
 	etcd := startEtcd(t).Target()
 	mine := serve(t, Options{}, watch.Options{}).addr
-	code, text := pingUntilAway(t, etcd)
+	code, text := pingUntilGoAway(t, etcd)
 	if code != http2.ErrCodeEnhanceYourCalm || text != "too_many_pings" {
 		t.Fatalf("etcd says %v, %q", code, text)
 	}
-	if gotCode, gotText := pingUntilAway(t, mine); gotCode != code || gotText != text {
+	if gotCode, gotText := pingUntilGoAway(t, mine); gotCode != code || gotText != text {
 		t.Errorf("got %v, %q; etcd says %v, %q", gotCode, gotText, code, text)
 	}
 }

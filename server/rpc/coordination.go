@@ -18,7 +18,7 @@ import (
 // localClient returns an in-process client for the recipes in clientv3/concurrency. Its requests carry the
 // caller's context and therefore the caller's permissions. The client's own context outlives the RPC so that
 // a recipe can clean up after the caller disconnects. The client does not need to be closed.
-func (s *Server) client(ctx context.Context) *clientv3.Client {
+func (s *Server) localClient(ctx context.Context) *clientv3.Client {
 	c := clientv3.NewCtxClient(context.WithoutCancel(ctx))
 	c.KV = clientv3.NewKVFromKVClient(localKV{kv: &kvServer{Server: s}}, c)
 	c.Lease = localLease{lease: &leaseServer{Server: s}}
@@ -29,8 +29,8 @@ func (s *Server) client(ctx context.Context) *clientv3.Client {
 // newSession returns a session for the given lease, or for a new lease if lease is 0. The session does not
 // keep the lease alive; that is up to the client. With a context from withCallerCache, a recipe can wait
 // longer than the token's lifetime.
-func (s *Server) session(ctx context.Context, lease int64) (*concurrency.Session, error) {
-	session, err := concurrency.NewSession(s.client(ctx), concurrency.WithLease(clientv3.LeaseID(lease)), concurrency.WithContext(ctx))
+func (s *Server) newSession(ctx context.Context, lease int64) (*concurrency.Session, error) {
+	session, err := concurrency.NewSession(s.localClient(ctx), concurrency.WithLease(clientv3.LeaseID(lease)), concurrency.WithContext(ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (s *Server) session(ctx context.Context, lease int64) (*concurrency.Session
 
 // revokeSessionLease revokes the lease of a failed RPC if the server granted that lease itself. The client
 // may have canceled while its key was being written, and other clients would otherwise queue behind that key.
-func (s *Server) endSession(ctx context.Context, session *concurrency.Session, lease int64) {
+func (s *Server) revokeSessionLease(ctx context.Context, session *concurrency.Session, lease int64) {
 	if lease == 0 {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
@@ -55,8 +55,8 @@ type localKV struct {
 }
 
 func (l localKV) Range(ctx context.Context, r *pb.RangeRequest, _ ...grpc.CallOption) (*pb.RangeResponse, error) {
-	return l.kv.rangeBy(ctx, r, func(c *unaryCall, k *state.Keyspace, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-		return k.RangeWithin(r, c.grow())
+	return l.kv.serveRange(ctx, r, func(c *unaryCall, k *state.Keyspace, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+		return k.RangeWithin(r, c.growFunc())
 	})
 }
 
@@ -80,7 +80,7 @@ type localLease struct {
 
 func (l localLease) Grant(ctx context.Context, ttl int64) (*clientv3.LeaseGrantResponse, error) {
 	r := &pb.LeaseGrantRequest{TTL: ttl}
-	if err := l.lease.allowCall(ctx, r); err != nil {
+	if err := l.lease.authorizeRequest(ctx, r); err != nil {
 		return nil, rpctypes.Error(err)
 	}
 	resp, err := l.lease.LeaseGrant(ctx, r)
@@ -102,24 +102,24 @@ type localWatcher struct{ s *Server }
 
 // Watch delivers events until ctx is done or the watch fails, and then closes the channel.
 func (l localWatcher) Watch(ctx context.Context, key string, opts ...clientv3.OpOption) clientv3.WatchChan {
-	reservationOf(ctx).Reset() // a recipe can wait for hours and no longer needs its earlier responses
+	responseReservation(ctx).Reset() // a recipe can wait for hours and no longer needs its earlier responses
 	c := make(chan clientv3.WatchResponse)
 	op := clientv3.OpGet(key, opts...)
 	go func() {
 		defer close(c)
 		err := l.run(ctx, watch.Request{Key: op.KeyBytes(), End: op.RangeBytes(), StartRevision: op.Rev()}, c)
 		if err != nil && ctx.Err() == nil && !errors.Is(err, watch.ErrClosed) {
-			l.s.o.Logger.Warn("watch for a lock or election failed", "error", err)
+			l.s.opts.Logger.Warn("watch for a lock or election failed", "error", err)
 		}
 	}()
 	return c
 }
 
 func (l localWatcher) run(ctx context.Context, r watch.Request, c chan<- clientv3.WatchResponse) error {
-	if _, err := l.s.allowRange(ctx, r.Key, r.End); err != nil {
+	if _, err := l.s.authorizeRange(ctx, r.Key, r.End); err != nil {
 		return err
 	}
-	stream := l.s.b.Hub().NewStream()
+	stream := l.s.backend.Hub().NewStream()
 	if err := stream.Create(ctx, r); err != nil {
 		return err
 	}

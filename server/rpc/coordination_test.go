@@ -42,7 +42,7 @@ func (s *script) step(name string, m proto.Message, err error) {
 		return
 	}
 	m = proto.Clone(m)
-	if h, ok := m.(hasHeader); ok && h.GetHeader() != nil {
+	if h, ok := m.(responseWithHeader); ok && h.GetHeader() != nil {
 		h.GetHeader().ClusterId, h.GetHeader().MemberId, h.GetHeader().RaftTerm = 0, 0, 0
 	}
 	b, err := protojson.Marshal(m)
@@ -81,21 +81,21 @@ func (s *script) awaitKeys(prefix, end string, n int64) {
 }
 
 // asyncResult is the result of a concurrent RPC.
-type answer struct {
+type asyncResult struct {
 	m   proto.Message
 	err error
 }
 
-func begin[R proto.Message](call func() (R, error)) <-chan answer {
-	c := make(chan answer, 1)
+func begin[R proto.Message](call func() (R, error)) <-chan asyncResult {
+	c := make(chan asyncResult, 1)
 	go func() {
 		m, err := call()
-		c <- answer{m, err}
+		c <- asyncResult{m, err}
 	}()
 	return c
 }
 
-func (s *script) end(name string, c <-chan answer) {
+func (s *script) end(name string, c <-chan asyncResult) {
 	s.t.Helper()
 	a := <-c
 	s.step(name, a.m, a.err)
@@ -243,7 +243,7 @@ func TestSameCoordinationAsEtcd(t *testing.T) {
 }
 
 // Lock runs with its caller's permissions, so only users who may write the lock's keys can acquire it.
-func TestLocksAreJudged(t *testing.T) {
+func TestLockRequiresPermission(t *testing.T) {
 	s := serve(t, Options{Auth: AuthOptions{BcryptCost: 4}}, watch.Options{})
 	ctx, c, lock := t.Context(), s.client, v3lockpb.NewLockClient(s.conn)
 	for _, err := range []error{
@@ -277,7 +277,7 @@ func TestLocksAreJudged(t *testing.T) {
 }
 
 // A canceled Lock leaves no key behind for other clients to wait on.
-func TestLockGivenUp(t *testing.T) {
+func TestCanceledLock(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	c, steps := v3lockpb.NewLockClient(s.conn), &script{t: t, ctx: t.Context(), conn: s.conn}
 	steps.grant(1)
@@ -303,9 +303,9 @@ func failure[T any](_ T, err error) error { return err }
 // A Campaign has read the values of all candidates before it waits.
 func TestWaitingCandidatesHoldNoMemory(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
-	c, value := v3electionpb.NewElectionClient(s.conn), make([]byte, 10*budget.FreeBytes)
+	c, value := v3electionpb.NewElectionClient(s.conn), make([]byte, 10*budget.ExemptBytes)
 	steps := &script{t: t, ctx: t.Context(), conn: s.conn}
-	var waiting []<-chan answer
+	var waiting []<-chan asyncResult
 	for lease := range int64(4) {
 		steps.grant(lease + 1)
 		waiting = append(waiting, begin(func() (*v3electionpb.CampaignResponse, error) {
@@ -314,7 +314,7 @@ func TestWaitingCandidatesHoldNoMemory(t *testing.T) {
 		steps.awaitKeys("e/", "e0", lease+1)
 		eventually(t, func() bool { return s.hub.Stats().Watchers == int(lease) }) // each candidate watches the key before its own
 	}
-	if used := s.s.responses.UsedBytes(); used != 0 {
+	if used := s.s.responseBudget.UsedBytes(); used != 0 {
 		t.Errorf("three candidates that wait hold %d bytes", used)
 	}
 	for lease, candidate := range waiting {

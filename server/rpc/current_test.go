@@ -19,7 +19,7 @@ import (
 
 // After a restart, a member's state may lack writes that it had acknowledged, so RPCs wait until it has
 // caught up. Only the Status headers report the end of the log meanwhile.
-func TestNoAnswerFromAnOldState(t *testing.T) {
+func TestRequestsWaitForCatchUp(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	s.old.Store(true)
 	var header metadata.MD

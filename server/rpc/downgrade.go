@@ -30,7 +30,7 @@ func (s *maintenanceServer) Downgrade(ctx context.Context, r *pb.DowngradeReques
 	if err != nil {
 		return nil, err
 	}
-	m := s.b.Keyspace()
+	m := s.backend.Keyspace()
 	return &pb.DowngradeResponse{Header: s.headerAt(m.KV().Rev()), Version: version.Cluster(m.ClusterVersion())}, nil
 }
 
@@ -38,15 +38,15 @@ var errUnknownMethod = errors.New("etcdserver: unknown method")
 
 // downgradeTo validates a downgrade to the given version and then calls set, unless set is nil.
 func (s *maintenanceServer) downgradeTo(ctx context.Context, to string, set func(context.Context, *pb.DowngradeInfo) error) error {
-	target, err := minorVersion(to)
+	target, err := parseMinorVersion(to)
 	if err != nil {
 		return rpctypes.ErrGRPCWrongDowngradeVersionFormat
 	}
-	m, err := s.readable(ctx, false)
+	m, err := s.readState(ctx, false)
 	if err != nil {
 		return err
 	}
-	current, err := minorVersion(m.ClusterVersion())
+	current, err := parseMinorVersion(m.ClusterVersion())
 	if err != nil {
 		return rpctypes.ErrGRPCClusterVersionUnavailable
 	}
@@ -70,7 +70,7 @@ func (s *maintenanceServer) setDowngrade(ctx context.Context, d *pb.DowngradeInf
 // cancelDowngrade cancels a downgrade. As in etcd, errors are only logged, including the error that no
 // downgrade is in progress.
 func (s *maintenanceServer) cancelDowngrade(ctx context.Context) {
-	m, err := s.readable(ctx, false)
+	m, err := s.readState(ctx, false)
 	if err == nil && m.Downgrade() == "" {
 		err = rpctypes.ErrGRPCNoInflightDowngrade
 	}
@@ -78,12 +78,12 @@ func (s *maintenanceServer) cancelDowngrade(ctx context.Context) {
 		err = s.setDowngrade(ctx, &pb.DowngradeInfo{})
 	}
 	if err != nil {
-		s.o.Logger.Warn("failed to cancel downgrade", "error", err)
+		s.opts.Logger.Warn("failed to cancel downgrade", "error", err)
 	}
 }
 
 // parseMinorVersion parses a version with or without a patch number and drops the patch number.
-func minorVersion(text string) (*semver.Version, error) {
+func parseMinorVersion(text string) (*semver.Version, error) {
 	v, err := semver.NewVersion(text)
 	if err != nil {
 		v, err = semver.NewVersion(text + ".0")

@@ -24,14 +24,14 @@ type electionServer struct {
 
 // Campaign blocks until the caller is elected.
 func (s *electionServer) Campaign(ctx context.Context, r *v3electionpb.CampaignRequest) (*v3electionpb.CampaignResponse, error) {
-	ctx = rememberCaller(ctx)
-	session, err := s.session(ctx, r.Lease)
+	ctx = withCallerCache(ctx)
+	session, err := s.newSession(ctx, r.Lease)
 	if err != nil {
 		return nil, err
 	}
 	e := concurrency.NewElection(session, string(r.Name))
 	if err := e.Campaign(ctx, string(r.Value)); err != nil {
-		s.endSession(ctx, session, r.Lease)
+		s.revokeSessionLease(ctx, session, r.Lease)
 		return nil, err
 	}
 	leader := &v3electionpb.LeaderKey{Name: r.Name, Key: []byte(e.Key()), Rev: e.Rev(), Lease: int64(session.Lease())}
@@ -66,7 +66,7 @@ func (s *electionServer) resume(ctx context.Context, l *v3electionpb.LeaderKey) 
 	if l == nil {
 		return nil, errMissingLeader
 	}
-	session, err := s.session(ctx, l.Lease)
+	session, err := s.newSession(ctx, l.Lease)
 	if err != nil {
 		return nil, err
 	}
@@ -74,9 +74,9 @@ func (s *electionServer) resume(ctx context.Context, l *v3electionpb.LeaderKey) 
 }
 
 // observeElection returns a handle on the election for a caller that is not a candidate.
-func (s *electionServer) observer(ctx context.Context, name []byte) (*concurrency.Election, error) {
+func (s *electionServer) observeElection(ctx context.Context, name []byte) (*concurrency.Election, error) {
 	const noLease = -1
-	session, err := s.session(ctx, noLease)
+	session, err := s.newSession(ctx, noLease)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func (s *electionServer) observer(ctx context.Context, name []byte) (*concurrenc
 
 // Leader returns the current leader's key and value.
 func (s *electionServer) Leader(ctx context.Context, r *v3electionpb.LeaderRequest) (*v3electionpb.LeaderResponse, error) {
-	e, err := s.observer(ctx, r.Name)
+	e, err := s.observeElection(ctx, r.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -98,14 +98,14 @@ func (s *electionServer) Leader(ctx context.Context, r *v3electionpb.LeaderReque
 
 // Observe streams the current leader's key and value, followed by every change.
 func (s *electionServer) Observe(r *v3electionpb.LeaderRequest, stream grpc.ServerStreamingServer[v3electionpb.LeaderResponse]) error {
-	ctx, cancel := context.WithCancel(rememberCaller(stream.Context()))
+	ctx, cancel := context.WithCancel(withCallerCache(stream.Context()))
 	defer cancel()
-	e, err := s.observer(ctx, r.Name)
+	e, err := s.observeElection(ctx, r.Name)
 	if err != nil {
 		return err
 	}
 	for resp := range e.Observe(ctx) {
-		if _, err := s.allowRange(ctx, resp.Kvs[0].Key, nil); err != nil { // the permission may have been revoked
+		if _, err := s.authorizeRange(ctx, resp.Kvs[0].Key, nil); err != nil { // the permission may have been revoked
 			return err
 		}
 		if err := stream.Send(leaderResponse(resp)); err != nil {

@@ -67,7 +67,7 @@ func withoutOwn(v any) any {
 }
 
 // normalizeJSON removes the fields that differ between servers from a JSON document.
-func alike(text string) string {
+func normalizeJSON(text string) string {
 	var v any
 	if err := json.Unmarshal([]byte(text), &v); err != nil {
 		return strings.Join(strings.Fields(text), " ") // protobuf's errors have spaces at random
@@ -101,7 +101,7 @@ func request(t *testing.T, method, url, token, body string) (answer, text string
 	if err != nil {
 		t.Fatal(err)
 	}
-	return fmt.Sprintf("%d %s %s", resp.StatusCode, resp.Header.Get("Content-Type"), alike(string(b))), string(b)
+	return fmt.Sprintf("%d %s %s", resp.StatusCode, resp.Header.Get("Content-Type"), normalizeJSON(string(b))), string(b)
 }
 
 const base64Users = `{"name":"root","password":"r"}`
@@ -232,7 +232,7 @@ func TestSameWebsocketsAsEtcd(t *testing.T) {
 			if err != nil {
 				b = []byte(err.Error())
 			}
-			told[i] = append(told[i], alike(string(b)))
+			told[i] = append(told[i], normalizeJSON(string(b)))
 		}
 		w := open("/v3/watch")
 		send(w, `{"create_request":{"key":"Zm9v","watch_id":3}}`)

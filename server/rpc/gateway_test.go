@@ -21,7 +21,7 @@ import (
 
 // budgetRecorder records how many bytes are reserved while a response is written, and whether another client
 // can still reserve memory.
-type holding struct {
+type budgetRecorder struct {
 	*httptest.ResponseRecorder
 	b *budget.Budget
 	// held is the most that was reserved. other is the reservation of another client, and room tells
@@ -31,11 +31,11 @@ type holding struct {
 	room  bool
 }
 
-func (h *holding) Write(b []byte) (int, error) {
+func (h *budgetRecorder) Write(b []byte) (int, error) {
 	h.held = max(h.held, h.b.UsedBytes())
 	if !h.room {
-		h.other = h.b.ReservationOf(context.Background(), "other")
-		h.room = h.other.Grow(int(h.b.LargestBytes()/24)) == nil // a 64th of the limit
+		h.other = h.b.NewReservationForConn(context.Background(), "other")
+		h.room = h.other.Grow(int(h.b.MaxReservationBytes()/24)) == nil // a 64th of the limit
 	}
 	return h.ResponseRecorder.Write(b)
 }
@@ -47,7 +47,7 @@ func TestGateway(t *testing.T) {
 		t.Fatal(err)
 	}
 	const large = 1 << 20
-	s.responses = budget.New(4*large, 4*large, nil)
+	s.responseBudget = budget.New(4*large, 4*large, nil)
 	g := grpcserver.NewServer(s.TransportOptions(insecure.NewCredentials()))
 	s.Register(g)
 	gateway, err := s.NewGateway(g)
@@ -94,13 +94,13 @@ func TestGateway(t *testing.T) {
 		t.Errorf("bad put: %d %s", bad.StatusCode, got)
 	}
 	text(post("/v3/kv/put", `{"key":"bGFyZ2U=","value":"`+strings.Repeat("YmFy", large/3)+`"}`))
-	w := &holding{ResponseRecorder: httptest.NewRecorder(), b: s.responses}
+	w := &budgetRecorder{ResponseRecorder: httptest.NewRecorder(), b: s.responseBudget}
 	gateway.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/v3/kv/range", strings.NewReader(`{"key":"bGFyZ2U="}`)))
 	if w.held < large || w.Body.Len() < large {
 		t.Errorf("an answer of %d bytes counts as %d while it is sent", w.Body.Len(), w.held)
 	}
 	w.other.Release()
-	if used := s.responses.UsedBytes(); used != 0 || !w.room {
+	if used := s.responseBudget.UsedBytes(); used != 0 || !w.room {
 		t.Errorf("%d bytes are still reserved; there was room for another client: %v", used, w.room)
 	}
 	events := post("/v3/watch", `{"create_request":{"key":"Zm9v","start_revision":"2"}}`)
@@ -119,7 +119,7 @@ func TestGateway(t *testing.T) {
 
 // A client may expect to be authenticated by its certificate's common name. The gateway does not forward that
 // name, so it rejects the client.
-func TestGatewayRefusesNamesOfCertificates(t *testing.T) {
+func TestGatewayRejectsCommonNameAuth(t *testing.T) {
 	named := &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{Subject: pkix.Name{CommonName: "root"}}}}}
 	nameless := &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{}}}}
 	for _, c := range []struct {
@@ -133,7 +133,7 @@ func TestGatewayRefusesNamesOfCertificates(t *testing.T) {
 		{true, false, named, false},
 		{false, true, named, false},
 	} {
-		s := serve(t, Options{Auth: AuthOptions{CertUsers: c.certUsers, BcryptCost: 4}}, watch.Options{})
+		s := serve(t, Options{Auth: AuthOptions{ClientCertAuth: c.certUsers, BcryptCost: 4}}, watch.Options{})
 		if c.enabled {
 			ctx := t.Context()
 			for _, err := range []error{
@@ -145,7 +145,7 @@ func TestGatewayRefusesNamesOfCertificates(t *testing.T) {
 				}
 			}
 		}
-		if got := s.s.ignoresName(c.tls); got != c.refused {
+		if got := s.s.ignoresCommonName(c.tls); got != c.refused {
 			t.Errorf("certificates name users %v, auth %v, TLS %+v: refused %v", c.certUsers, c.enabled, c.tls, got)
 		}
 	}

@@ -20,35 +20,35 @@ type callHeader struct {
 	// keyspace is the requested keyspace, and is valid only if isTenant is set. A non-nil routeErr rejects
 	// the RPC.
 	keyspace string
-	named    bool
+	isTenant bool
 	routeErr error
 	// requestCounter counts requests for the client's API version. It is nil if that version is invalid.
-	calls       prometheus.Counter
-	needsLeader bool
+	requestCounter prometheus.Counter
+	requiresLeader bool
 	// acceptedBy is the access policy that last accepted the client's certificate.
-	accepted atomic.Pointer[access.Rules]
+	acceptedBy atomic.Pointer[access.Policy]
 }
 
 // parseHeader parses the metadata of an RPC. kind is "unary" or "stream".
-func (s *Server) readHeader(ctx context.Context, method, kind string) *callHeader {
-	h := &callHeader{method: s.methods.Method(method)}
-	h.keyspace, h.named, h.routeErr = s.router.named(ctx)
+func (s *Server) parseHeader(ctx context.Context, method, kind string) *callHeader {
+	h := &callHeader{method: s.grpcMetrics.Method(method)}
+	h.keyspace, h.isTenant, h.routeErr = s.router.keyspaceName(ctx)
 	if version := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey); len(version) == 0 || utf8.ValidString(version[0]) {
-		h.calls = s.calls.Counter(kind, version)
+		h.requestCounter = s.requestMetrics.Counter(kind, version)
 	}
 	leader := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)
-	h.needsLeader = len(leader) > 0 && leader[0] == rpctypes.MetadataHasLeader
+	h.requiresLeader = len(leader) > 0 && leader[0] == rpctypes.MetadataHasLeader
 	return h
 }
 
 // admit counts an RPC. It rejects the RPC if the client's API version is invalid, or if the client requires a
 // leader and leader is 0.
 func (h *callHeader) admit(leader uint64) error {
-	if h.calls == nil {
+	if h.requestCounter == nil {
 		return rpctypes.ErrGRPCInvalidClientAPIVersion
 	}
-	h.calls.Inc()
-	if h.needsLeader && leader == 0 {
+	h.requestCounter.Inc()
+	if h.requiresLeader && leader == 0 {
 		return rpctypes.ErrGRPCNoLeader
 	}
 	return nil

@@ -9,13 +9,13 @@ const allServices = ""
 // server handles RPCs; /readyz is the stricter check.
 func (s *Server) setServing(serving bool, reason string) {
 	st := healthpb.HealthCheckResponse_SERVING
-	tell := s.o.Logger.Info
+	log := s.opts.Logger.Info
 	attrs := []any{"service", allServices}
 	if !serving {
 		st = healthpb.HealthCheckResponse_NOT_SERVING
-		tell = s.o.Logger.Warn
+		log = s.opts.Logger.Warn
 		attrs = append(attrs, "reason", reason)
 	}
-	tell("grpc service status changed", append(attrs, "status", st.String())...)
+	log("grpc service status changed", append(attrs, "status", st.String())...)
 	s.health.SetServingStatus(allServices, st)
 }

@@ -39,8 +39,8 @@ type importing struct {
 
 var errNotCreated = errors.New("not created")
 
-func (i *importing) Create(_ context.Context, by auth.Identity, _ state.KeyspaceInfo) (*state.Keyspace, error) {
-	i.creator = by.User
+func (i *importing) Create(_ context.Context, identity auth.Identity, _ state.KeyspaceInfo) (*state.Keyspace, error) {
+	i.creator = identity.User
 	return nil, errNotCreated
 }
 
@@ -60,7 +60,7 @@ func newImporting(t *testing.T) *importing {
 // upload imports a snapshot of the server's own data. It calls uploaded at the end of the upload.
 func (i *importing) upload(ctx context.Context, uploaded func()) error {
 	from := &uploadStream{ctx: ctx, ended: uploaded}
-	err := i.sendSnapshot(ctx, i.snapshots, always, func(chunk []byte, _ int64) error {
+	err := i.sendSnapshot(ctx, i.snapshotSlots, always, func(chunk []byte, _ int64) error {
 		from.parts = append(from.parts, &metastorepb.KeyspaceImportRequest{Name: "b", Blob: bytes.Clone(chunk)})
 		return nil
 	})
@@ -79,7 +79,7 @@ func (i *importing) file(t *testing.T) *etcdsnap.File {
 	}
 	path := filepath.Join(t.TempDir(), "db")
 	var content []byte
-	if err := i.sendSnapshot(t.Context(), i.snapshots, always, func(chunk []byte, _ int64) error {
+	if err := i.sendSnapshot(t.Context(), i.snapshotSlots, always, func(chunk []byte, _ int64) error {
 		content = append(content, chunk...)
 		return nil
 	}); err != nil {
@@ -122,7 +122,7 @@ func TestImportWithACostlyHash(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r, _, err := i.Server.b.Propose(t.Context(), state.Command{Kind: state.KindUserAdd, Body: body}); err != nil || r.Err != nil {
+	if r, _, err := i.Server.backend.Propose(t.Context(), state.Command{Kind: state.KindUserAdd, Body: body}); err != nil || r.Err != nil {
 		t.Fatal(err, r.Err)
 	}
 	if err := i.upload(t.Context(), func() {}); status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "bcrypt cost 20") {
@@ -148,23 +148,23 @@ func TestImportOutlivesItsToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx = metadata.NewIncomingContext(ctx, metadata.Pairs(rpctypes.TokenFieldNameGRPC, login.Token))
-	err = i.upload(ctx, i.Server.b.Keyspace().Tokens().Clear)
+	err = i.upload(ctx, i.Server.backend.Keyspace().Tokens().Clear)
 	if i.creator != "root" {
 		t.Errorf("%q creates the keyspace: %v", i.creator, err)
 	}
 }
 
 // partitionedMember cannot reach the leader that deletes abandoned imports.
-type cutOff struct {
+type partitionedMember struct {
 	*importing
 	filled int
 }
 
 var errCutOff = errors.New("cut off")
 
-func (*cutOff) Await(context.Context, string) error { return errCutOff }
+func (*partitionedMember) AwaitKeyspace(context.Context, string) error { return errCutOff }
 
-func (c *cutOff) ProposeFor(context.Context, auth.Identity, *state.Keyspace, state.Command) error {
+func (c *partitionedMember) ProposeImport(context.Context, auth.Identity, *state.Keyspace, state.Command) error {
 	c.filled++
 	time.Sleep(time.Minute + 1) // longer than the interval between two checks of the catalog
 	return nil
@@ -172,14 +172,14 @@ func (c *cutOff) ProposeFor(context.Context, auth.Identity, *state.Keyspace, sta
 
 // An import fails if its member cannot reach the leader. Otherwise, the leader could consider the import
 // abandoned and delete the keyspace while it is being loaded.
-func TestImportEndsWhenCutOff(t *testing.T) {
+func TestImportFailsWhenPartitioned(t *testing.T) {
 	i := newImporting(t)
 	file := i.file(t)
 	synctest.Test(t, func(t *testing.T) {
-		c := &cutOff{importing: i}
-		i.o.Keyspaces = c
-		k := i.Server.b.Keyspace()
-		if err := admin.NewKeyspacesServer(i.Server.adminOptions()).Fill(t.Context(), k, file); !strings.Contains(fmt.Sprint(err), errCutOff.Error()) || c.filled != 1 {
+		c := &partitionedMember{importing: i}
+		i.opts.Keyspaces = c
+		k := i.Server.backend.Keyspace()
+		if err := admin.NewKeyspacesServer(i.Server.adminOptions()).Load(t.Context(), k, file); !strings.Contains(fmt.Sprint(err), errCutOff.Error()) || c.filled != 1 {
 			t.Errorf("after %d parts: %v", c.filled, err)
 		}
 	})
@@ -192,22 +192,22 @@ type growing struct {
 	commands int
 }
 
-func (g *growing) ProposeFor(context.Context, auth.Identity, *state.Keyspace, state.Command) error {
+func (g *growing) ProposeImport(context.Context, auth.Identity, *state.Keyspace, state.Command) error {
 	g.commands++
 	g.grow()
 	return nil
 }
 
 // An import does not mistake its own batches for client activity, even if another group applies them.
-func TestImportIntoAnotherGroupMakesNoPauses(t *testing.T) {
+func TestImportIntoAnotherGroupIsNotPaced(t *testing.T) {
 	i := newImporting(t)
 	file := i.file(t)
 	synctest.Test(t, func(t *testing.T) {
 		const commit = 10 * time.Millisecond
 		g := &growing{importing: i, grow: func() { time.Sleep(commit) }}
-		i.o.Keyspaces = g
+		i.opts.Keyspaces = g
 		begin := time.Now()
-		err := admin.NewKeyspacesServer(i.Server.adminOptions()).Fill(t.Context(), i.Server.b.Keyspace(), file)
+		err := admin.NewKeyspacesServer(i.Server.adminOptions()).Load(t.Context(), i.Server.backend.Keyspace(), file)
 		if took := time.Since(begin); err != nil || g.commands < 2 || took != time.Duration(g.commands)*commit {
 			t.Errorf("%d commands took %v: %v", g.commands, took, err)
 		}
@@ -216,7 +216,7 @@ func TestImportIntoAnotherGroupMakesNoPauses(t *testing.T) {
 
 // Imports through several members may each have passed the quota check. They must fail once the members are
 // out of space.
-func TestImportEndsWithoutSpace(t *testing.T) {
+func TestImportFailsOnNoSpaceAlarm(t *testing.T) {
 	i := newImporting(t)
 	file := i.file(t)
 	g := &growing{importing: i, grow: func() {
@@ -225,15 +225,15 @@ func TestImportEndsWithoutSpace(t *testing.T) {
 			t.Fatal(err)
 		}
 	}}
-	i.o.Keyspaces = g
-	err := admin.NewKeyspacesServer(i.Server.adminOptions()).Fill(t.Context(), i.Server.b.Keyspace(), file)
+	i.opts.Keyspaces = g
+	err := admin.NewKeyspacesServer(i.Server.adminOptions()).Load(t.Context(), i.Server.backend.Keyspace(), file)
 	if !errors.Is(err, rpctypes.ErrGRPCNoSpace) || g.commands != 1 {
 		t.Errorf("after %d commands: %v", g.commands, err)
 	}
 }
 
 // A tenant's restore fails with a retryable error before the members are out of space.
-func TestOwnRestoreLeavesRoomForPuts(t *testing.T) {
+func TestTenantRestoreLeavesSpaceForPuts(t *testing.T) {
 	i := newImporting(t)
 	file := i.file(t)
 	g := &growing{importing: i, grow: func() {
@@ -241,9 +241,9 @@ func TestOwnRestoreLeavesRoomForPuts(t *testing.T) {
 			t.Fatal(err)
 		}
 	}}
-	i.o.Keyspaces, i.o.QuotaBytes = g, 1_000_000
-	k := i.Server.b.Keyspace()
-	err := admin.NewKeyspacesServer(i.adminOptions()).ForTenant(adminTenant{newKeyspaceAPI(i.Server, k)}).Fill(t.Context(), k, file)
+	i.opts.Keyspaces, i.opts.QuotaBytes = g, 1_000_000
+	k := i.Server.backend.Keyspace()
+	err := admin.NewKeyspacesServer(i.adminOptions()).ForTenant(adminTenant{newTenantAPI(i.Server, k)}).Load(t.Context(), k, file)
 	if !errors.Is(err, status.Error(codes.Unavailable, metastorepb.NoRoomNow)) || g.commands != 1 {
 		t.Errorf("after %d commands: %v", g.commands, err)
 	}
@@ -253,10 +253,10 @@ func TestOwnRestoreLeavesRoomForPuts(t *testing.T) {
 type aborting struct{ *importing }
 
 func (a aborting) Create(context.Context, auth.Identity, state.KeyspaceInfo) (*state.Keyspace, error) {
-	return a.Server.b.Keyspace(), nil
+	return a.Server.backend.Keyspace(), nil
 }
 
-func (aborting) ProposeFor(context.Context, auth.Identity, *state.Keyspace, state.Command) error {
+func (aborting) ProposeImport(context.Context, auth.Identity, *state.Keyspace, state.Command) error {
 	return state.ErrKeyspaceNotFound
 }
 
@@ -266,7 +266,7 @@ func (aborting) Delete(context.Context, auth.Identity, state.KeyspaceID) error {
 
 func TestImportAbortedByAnotherMember(t *testing.T) {
 	i := newImporting(t)
-	i.o.Keyspaces = aborting{i}
+	i.opts.Keyspaces = aborting{i}
 	if err := i.upload(t.Context(), func() {}); status.Code(err) != codes.Aborted || strings.Contains(err.Error(), "anyway") {
 		t.Errorf("got %v", err)
 	}

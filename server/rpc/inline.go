@@ -33,32 +33,32 @@ import (
 //
 // Without inline handling, puts and gets from 1,000 clients cost about twice the CPU (make bench
 // WORKLOAD=put-1000,get-1000).
-type need int
+type suspendReason int
 
 const (
-	nothing need = iota
-	ownGoroutine
-	readBarrier
-	commit
+	notSuspended suspendReason = iota
+	needsGoroutine
+	needsReadBarrier
+	needsCommit
 )
 
 // errSuspended is returned by an inline handler that would block. It never reaches a client.
-var errStopped = errors.New("rpc: inline handler suspended")
+var errSuspended = errors.New("rpc: inline handler suspended")
 
 // inlineCall is the part of a unaryCall that only inline calls use.
 type inlineCall struct {
 	// deferred is used to send the response. It is nil if the RPC runs on its own goroutine.
-	deferred *grpcserver.Deferred
+	deferred *grpcserver.DeferredCall
 	// suspendReason is why the handler was suspended.
-	needs need
+	suspendReason suspendReason
 	// barrierDone is set once the RPC has waited for a ReadBarrier, and barrierErr is that barrier's error.
-	barred     bool
-	barrierErr error
+	barrierDone bool
+	barrierErr  error
 	// encoded is a write request as the client encoded it, which becomes the body of the command. Inline
 	// requests are too small to need a memory reservation.
-	encoded []byte
-	kind    state.Kind
-	by      auth.Identity
+	encoded  []byte
+	kind     state.Kind
+	identity auth.Identity
 	// memory is scratch space for the response of a read. It belongs to the goroutine that runs the handler.
 	memory *state.RangeMemory
 }
@@ -67,37 +67,37 @@ type inlineCall struct {
 func (c *unaryCall) isInline() bool { return c != nil && c.deferred != nil }
 
 // suspend records why the inline handler cannot continue, and returns the error that the handler must return.
-func (c *unaryCall) stop(n need) error {
-	c.needs = n
-	return errStopped
+func (c *unaryCall) suspend(reason suspendReason) error {
+	c.suspendReason = reason
+	return errSuspended
 }
 
 // isSuspended reports whether the handler is returning because of suspend, in which case it must not record
 // metrics. c may be nil.
-func (c *unaryCall) hasStopped() bool { return c != nil && c.needs != nothing }
+func (c *unaryCall) isSuspended() bool { return c != nil && c.suspendReason != notSuspended }
 
 // suspendIfInline must be called before anything that blocks or is slow, and before any side effect that must
 // not be repeated. If it returns an error, the handler must return that error.
-func mustStop(ctx context.Context) error {
-	if c := callOf(ctx); c.isInline() {
-		return c.stop(ownGoroutine)
+func suspendIfInline(ctx context.Context) error {
+	if c := callFromContext(ctx); c.isInline() {
+		return c.suspend(needsGoroutine)
 	}
 	return nil
 }
 
 // inlineDecoder decodes a request, and may reuse the memory of an earlier request passed as reusable. For a
 // write, it also returns a copy of the encoded request. If it fails, the RPC is not served inline.
-type decoder func(request []byte, unused any) (r proto.Message, encoded []byte, err error)
+type inlineDecoder func(request []byte, reusable any) (r proto.Message, encoded []byte, err error)
 
 // inlineDecoders lists the methods that can be served inline.
-var decoders = map[string]decoder{
-	pb.KV_Range_FullMethodName: func(request []byte, unused any) (proto.Message, []byte, error) {
-		r, ok := unused.(*pb.RangeRequest)
+var inlineDecoders = map[string]inlineDecoder{
+	pb.KV_Range_FullMethodName: func(request []byte, reusable any) (proto.Message, []byte, error) {
+		r, ok := reusable.(*pb.RangeRequest)
 		if !ok {
 			r = new(pb.RangeRequest)
 		}
 		if err := codec.DecodeRange(request, r); err != nil || len(r.RangeEnd) > 0 {
-			return nil, nil, errLongWork
+			return nil, nil, errNotInline
 		}
 		return r, nil, nil
 	},
@@ -112,33 +112,35 @@ var decoders = map[string]decoder{
 	pb.KV_Txn_FullMethodName: func(request []byte, _ any) (proto.Message, []byte, error) {
 		encoded := bytes.Clone(request)
 		r, err := fastpb.DecodeTxn(encoded)
-		if err != nil || !isShort(r) {
-			return nil, nil, errLongWork
+		if err != nil || !isInlineTxn(r) {
+			return nil, nil, errNotInline
 		}
 		return r, encoded, nil
 	},
 }
 
-var errLongWork = errors.New("rpc: request is too expensive to serve inline")
+var errNotInline = errors.New("rpc: request is too expensive to serve inline")
 
 // maxInlineOps limits the total number of compares and operations in an inline transaction.
 const maxInlineOps = 16
 
 // isInlineTxn reports whether a transaction is small enough to be validated within microseconds.
-func isShort(r *pb.TxnRequest) bool {
+func isInlineTxn(r *pb.TxnRequest) bool {
 	isNested := func(op *pb.RequestOp) bool { return op.GetRequestTxn() != nil }
 	return len(r.Compare)+len(r.Success)+len(r.Failure) <= maxInlineOps &&
 		!slices.ContainsFunc(r.Success, isNested) && !slices.ContainsFunc(r.Failure, isNested)
 }
 
 // inlineMethods returns the inline handler factories for the transport, by full method name.
-func (s *Server) inlineMethods() map[string]grpcserver.AtOnce {
-	all := map[string]grpcserver.AtOnce{}
+func (s *Server) inlineMethods() map[string]grpcserver.InlineHandlerFactory {
+	all := map[string]grpcserver.InlineHandlerFactory{}
 	for _, m := range pb.KV_ServiceDesc.Methods {
 		name := "/" + pb.KV_ServiceDesc.ServiceName + "/" + m.MethodName
-		if decode := decoders[name]; decode != nil {
-			handler := bind(m.Handler, &kvServer{Server: s})
-			all[name] = func(ctx context.Context) grpcserver.Answerer { return s.answerer(ctx, name, decode, handler) }
+		if decode := inlineDecoders[name]; decode != nil {
+			handler := bindHandler(m.Handler, &kvServer{Server: s})
+			all[name] = func(ctx context.Context) grpcserver.InlineHandler {
+				return s.newInlineHandler(ctx, name, decode, handler)
+			}
 		}
 	}
 	return all
@@ -147,71 +149,71 @@ func (s *Server) inlineMethods() map[string]grpcserver.AtOnce {
 // callPool recycles inline calls, and rangeMemoryPool recycles the scratch space of reads. Together they let
 // a single-key read pass through this package without allocating.
 var (
-	spareCalls  = sync.Pool{New: func() any { return new(unaryCall) }}
-	spareMemory = sync.Pool{New: func() any { return &state.RangeMemory{NowBytes: budget.FreeBytes / 2} }}
+	callPool        = sync.Pool{New: func() any { return new(unaryCall) }}
+	rangeMemoryPool = sync.Pool{New: func() any { return &state.RangeMemory{NonBlockingMaxBytes: budget.ExemptBytes / 2} }}
 )
 
 // newInlineHandler returns the inline handler for RPCs that share the header fields in ctx.
-func (s *Server) answerer(ctx context.Context, method string, decode decoder, handler grpc.UnaryHandler) grpcserver.Answerer {
-	h := s.readHeader(ctx, method, "unary")
-	return func(d *grpcserver.Deferred, request, to []byte) ([]byte, grpcserver.Outcome) {
-		c := spareCalls.Get().(*unaryCall)
+func (s *Server) newInlineHandler(ctx context.Context, method string, decode inlineDecoder, handler grpc.UnaryHandler) grpcserver.InlineHandler {
+	h := s.parseHeader(ctx, method, "unary")
+	return func(d *grpcserver.DeferredCall, request, to []byte) ([]byte, grpcserver.InlineResult) {
+		c := callPool.Get().(*unaryCall)
 		r, encoded, err := decode(request, c.request)
 		if err != nil {
-			spareCalls.Put(c)
-			return nil, grpcserver.ForHandler // for a malformed request, the regular path returns gRPC's own error
+			callPool.Put(c)
+			return nil, grpcserver.InlineDeclined // for a malformed request, the regular path returns gRPC's own error
 		}
 		s.codec.Received.Add(uint64(len(request)))
 		c.start(ctx, s, h, r, handler)
-		c.deferred, c.encoded, c.memory = d, encoded, spareMemory.Get().(*state.RangeMemory)
-		defer spareMemory.Put(c.memory)
+		c.deferred, c.encoded, c.memory = d, encoded, rangeMemoryPool.Get().(*state.RangeMemory)
+		defer rangeMemoryPool.Put(c.memory)
 		resp, err := c.serve()
-		if c.hasStopped() {
-			c.goOn()
-			return nil, grpcserver.AnsweredLater
+		if c.isSuspended() {
+			c.resume()
+			return nil, grpcserver.InlineDeferred
 		}
-		defer spareCalls.Put(c)
+		defer callPool.Put(c)
 		if resp, err = c.end(resp, err); err == nil {
 			if response, ok := s.codec.AppendSmall(to, resp); ok {
-				return response, grpcserver.Answered
+				return response, grpcserver.InlineResponded
 			}
 		}
-		d.Answer(resp, err)
-		return nil, grpcserver.AnsweredLater
+		d.Respond(resp, err)
+		return nil, grpcserver.InlineDeferred
 	}
 }
 
 // resume schedules the rest of a suspended RPC. Afterwards, c belongs to another goroutine.
-func (c *unaryCall) goOn() {
-	needs := c.needs
-	switch c.needs = nothing; needs {
-	case readBarrier:
-		c.s.barrier.add(c)
-	case commit: // no handler writes after a read barrier, so NotifyOnCancel is called only once
+func (c *unaryCall) resume() {
+	reason := c.suspendReason
+	switch c.suspendReason = notSuspended; reason {
+	case needsReadBarrier:
+		c.s.readBatcher.add(c)
+	case needsCommit: // no handler writes after a read barrier, so NotifyOnCancel is called only once
 		c.propose()
 	default:
-		if !c.leave(c.serve) {
-			c.endUnserved()
+		if !c.continueOnGoroutine(c.serve) {
+			c.endCanceled()
 		}
 	}
 }
 
 // continueOnGoroutine runs rest on a goroutine that may block. It returns false if the client has already
 // canceled the RPC.
-func (c *unaryCall) leave(rest func() (any, error)) bool {
+func (c *unaryCall) continueOnGoroutine(rest func() (any, error)) bool {
 	d := c.deferred
 	c.deferred = nil
 	return d.Continue(func(ctx context.Context) (any, error) {
 		c.Context = ctx
-		c.reservation = c.s.reservation(ctx, c.s.responses)
+		c.reservation = c.s.newReservation(ctx, c.s.responseBudget)
 		return c.end(rest())
 	})
 }
 
 // endCanceled ends an RPC that the client canceled before it was served, and refunds its rate limit tokens.
-func (c *unaryCall) endUnserved() {
-	if !c.turnAt.IsZero() {
-		c.rules.GiveBack(c.turns)
+func (c *unaryCall) endCanceled() {
+	if !c.notBefore.IsZero() {
+		c.policy.Refund(c.rateTokens)
 	}
 	_, _ = c.end(nil, rpcerr.ToGRPC(context.Canceled))
 }

@@ -28,7 +28,7 @@ import (
 
 // RPCs get the same responses inline as on their own goroutine, and are counted and logged once. The log
 // level does not affect whether they start inline.
-func TestInlineCallsAsOthers(t *testing.T) { testInlineCallsAsOthers(t, 1, 800) }
+func TestInlineMatchesRegularHandlers(t *testing.T) { testInlineCallsAsOthers(t, 1, 800) }
 
 func TestSoakInlineCallsAsOthers(t *testing.T) { testInlineCallsAsOthers(t, 2, 3000) }
 
@@ -82,7 +82,7 @@ func testInlineCallsAsOthers(t *testing.T, seed uint64, requestCount int) {
 		// A slow call would be logged at another level.
 		s := serveWith(t, Options{Registry: registry, MaxTxnOps: 2, Logger: logger, WarnRequestAfter: time.Hour}, watch.Options{}, change)
 		s.mu.Lock()
-		s.barred = barred
+		s.needsBarrier = barred
 		s.mu.Unlock()
 		(&script{t: t, ctx: t.Context(), conn: s.conn}).grant(1)
 		kv := pb.NewKVClient(s.conn)
@@ -105,7 +105,7 @@ func testInlineCallsAsOthers(t *testing.T, seed uint64, requestCount int) {
 		o.Counters, o.Log = counters(t, registry), strings.Split(log.String(), "\n")
 		return o
 	}
-	want := run(false, slog.LevelDebug, func(o *grpcserver.Options) { o.AtOnce = nil })
+	want := run(false, slog.LevelDebug, func(o *grpcserver.Options) { o.InlineHandlers = nil })
 	for _, barred := range []bool{false, true} {
 		var counts [2]atomic.Int64
 		for i, level := range []slog.Level{slog.LevelInfo, slog.LevelDebug} {
@@ -125,13 +125,13 @@ func testInlineCallsAsOthers(t *testing.T, seed uint64, requestCount int) {
 
 // countServed counts the RPCs that start inline, before their clients get a response.
 func countServed(o *grpcserver.Options, n *atomic.Int64) {
-	for method, prepare := range o.AtOnce {
-		o.AtOnce[method] = func(ctx context.Context) grpcserver.Answerer {
+	for method, prepare := range o.InlineHandlers {
+		o.InlineHandlers[method] = func(ctx context.Context) grpcserver.InlineHandler {
 			answer := prepare(ctx)
-			return func(d *grpcserver.Deferred, request, to []byte) ([]byte, grpcserver.Outcome) {
+			return func(d *grpcserver.DeferredCall, request, to []byte) ([]byte, grpcserver.InlineResult) {
 				n.Add(1)
 				response, outcome := answer(d, request, to)
-				if outcome == grpcserver.ForHandler {
+				if outcome == grpcserver.InlineDeclined {
 					n.Add(-1)
 				}
 				return response, outcome
@@ -170,16 +170,16 @@ func counters(t *testing.T, r *prometheus.Registry) map[string]float64 {
 func TestReadsThatWaitForABarrier(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	kv := pb.NewKVClient(s.conn)
-	if _, err := kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, budget.FreeBytes)}); err != nil {
+	if _, err := kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, budget.ExemptBytes)}); err != nil {
 		t.Fatal(err)
 	}
 	s.mu.Lock()
-	s.barred = true
+	s.needsBarrier = true
 	s.mu.Unlock()
 	get := func() (*pb.RangeResponse, error) {
 		return kv.Range(t.Context(), &pb.RangeRequest{Key: []byte("k")})
 	}
-	if resp, err := get(); err != nil || len(resp.Kvs) != 1 || len(resp.Kvs[0].Value) != budget.FreeBytes {
+	if resp, err := get(); err != nil || len(resp.Kvs) != 1 || len(resp.Kvs[0].Value) != budget.ExemptBytes {
 		t.Errorf("a large pair: %v", err)
 	}
 	s.setFail(replica.ErrTimeout)
@@ -189,10 +189,10 @@ func TestReadsThatWaitForABarrier(t *testing.T) {
 }
 
 // A ReadBarrier is canceled once all reads that wait for it are canceled.
-func TestReadsThatNobodyWaitsFor(t *testing.T) {
+func TestCanceledReadsCancelBarrier(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	s.mu.Lock()
-	s.barred, s.untilGone = true, true
+	s.needsBarrier, s.blockUntilCanceled = true, true
 	s.mu.Unlock()
 	ctx, cancel := context.WithCancel(t.Context())
 	failed := make(chan error)
@@ -217,7 +217,7 @@ func TestReadsThatNobodyWaitsFor(t *testing.T) {
 
 // Requests that may be slow to validate or read get their own goroutine. Otherwise they would block their
 // connection, which may be shared by the gateway or a proxy.
-func TestLongWorkDoesNotBeginInline(t *testing.T) {
+func TestExpensiveRequestsAreNotInline(t *testing.T) {
 	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("k")}}}
 	nested := &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{}}}
 	for _, c := range []struct {
@@ -231,7 +231,7 @@ func TestLongWorkDoesNotBeginInline(t *testing.T) {
 		{pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("k"), Limit: 1}, true},
 		{pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, false},
 	} {
-		if _, _, err := decoders[c.method](must[[]byte](t)(proto.Marshal(c.request)), nil); (err == nil) != c.inline {
+		if _, _, err := inlineDecoders[c.method](must[[]byte](t)(proto.Marshal(c.request)), nil); (err == nil) != c.inline {
 			t.Errorf("%v: %v; want it inline: %t", c.request, err, c.inline)
 		}
 	}
@@ -239,7 +239,7 @@ func TestLongWorkDoesNotBeginInline(t *testing.T) {
 
 // The alert for failed proposals must see a write that its client canceled, even if the write is slow by
 // then.
-func TestSlowWriteThatIsGivenUp(t *testing.T) {
+func TestCanceledSlowWriteCountsAsFailed(t *testing.T) {
 	s := serve(t, Options{WarnRequestAfter: time.Nanosecond}, watch.Options{})
 	hold := make(chan struct{})
 	defer close(hold)

@@ -14,44 +14,44 @@ import (
 
 // pendingWrite is the state of an inline write while its command is being committed. The write's unaryCall
 // goes back to the pool in the meantime.
-type waitingWrite struct {
-	call     callFacts
-	deferred *grpcserver.Deferred
+type pendingWrite struct {
+	call     callInfo
+	deferred *grpcserver.DeferredCall
 	kind     state.Kind
 	waiter   replica.Waiter
 }
 
 // propose proposes the command of an inline call. The caller must not use c afterwards.
 func (c *unaryCall) propose() {
-	w := &waitingWrite{call: c.callFacts, deferred: c.deferred, kind: c.kind}
-	w.waiter.Since, w.waiter.Deadline = c.begin, c.deferred.Deadline()
-	err := c.s.b.ProposeThen(&w.waiter, state.Command{Kind: c.kind, By: c.by, Body: c.encoded}, w)
-	spareCalls.Put(c)
+	w := &pendingWrite{call: c.callInfo, deferred: c.deferred, kind: c.kind}
+	w.waiter.StartedAt, w.waiter.Deadline = c.startTime, c.deferred.Deadline()
+	err := c.s.backend.ProposeAsync(&w.waiter, state.Command{Kind: c.kind, Caller: c.identity, Body: c.encoded}, w)
+	callPool.Put(c)
 	if err != nil {
 		w.Receive(replica.Reply{Err: err})
 		return
 	}
-	w.deferred.Forget(w)
+	w.deferred.NotifyOnCancel(w)
 }
 
 // OnCancel implements grpcserver.CancelListener.
-func (w *waitingWrite) Forgotten() { w.waiter.End(replica.Reply{Err: context.Canceled}) }
+func (w *pendingWrite) OnCancel() { w.waiter.Cancel(replica.Reply{Err: context.Canceled}) }
 
 // Receive implements replica.Receiver. It runs on the apply goroutine, which other RPCs wait for, so it hands
 // large responses and slow-request logging to another goroutine.
-func (w *waitingWrite) Receive(r replica.Reply) {
-	c := spareCalls.Get().(*unaryCall)
-	*c = unaryCall{callFacts: w.call, inlineCall: inlineCall{deferred: w.deferred}} // a small response needs no reservation
-	isSmall := r.Result.Unread == nil && (r.Result.Response == nil || codec.IsSmall(r.Result.Response))
-	if isSmall && time.Since(c.begin) < c.s.o.WarnRequestAfter {
-		c.deferred.Answer(c.end(c.s.applied(c, w.kind, c.begin, r.Result, r.Err)))
-		spareCalls.Put(c)
+func (w *pendingWrite) Receive(r replica.Reply) {
+	c := callPool.Get().(*unaryCall)
+	*c = unaryCall{callInfo: w.call, inlineCall: inlineCall{deferred: w.deferred}} // a small response needs no reservation
+	isSmall := r.Result.Deferred == nil && (r.Result.Response == nil || codec.IsSmall(r.Result.Response))
+	if isSmall && time.Since(c.startTime) < c.s.opts.WarnRequestAfter {
+		c.deferred.Respond(c.end(c.s.finishProposal(c, w.kind, c.startTime, r.Result, r.Err)))
+		callPool.Put(c)
 		return
 	}
 	result, err := r.Result, r.Err
-	if !c.leave(func() (any, error) { return c.s.applied(c, w.kind, c.begin, result, err) }) {
+	if !c.continueOnGoroutine(func() (any, error) { return c.s.finishProposal(c, w.kind, c.startTime, result, err) }) {
 		go func() { // the client has canceled, so only metrics and logs remain
-			_, failed := c.s.applied(c, w.kind, c.begin, state.Result{Err: result.Err}, err)
+			_, failed := c.s.finishProposal(c, w.kind, c.startTime, state.Result{Err: result.Err}, err)
 			_, _ = c.end(nil, cmp.Or(failed, rpcerr.ToGRPC(context.Canceled)))
 		}()
 	}

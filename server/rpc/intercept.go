@@ -16,14 +16,14 @@ import (
 
 // catchUpTimeout is how long an RPC waits for a restarted member to catch up. It matches how long etcd waits
 // for a leader.
-const currentTimeout = 7 * time.Second
+const catchUpTimeout = 7 * time.Second
 
 // waitUntilCaughtUp blocks RPCs on a member that has just started. Until the member has heard from its peers,
 // its state may lack writes that it acknowledged before the restart, including changes to users and
 // permissions.
-func (s *Server) untilCurrent(ctx context.Context) error {
+func (s *Server) waitUntilCaughtUp(ctx context.Context) error {
 	select {
-	case <-s.b.BecomesCurrent():
+	case <-s.backend.CaughtUp():
 		return nil
 	case <-ctx.Done():
 		if errors.Is(ctx.Err(), context.Canceled) {
@@ -35,41 +35,41 @@ func (s *Server) untilCurrent(ctx context.Context) error {
 
 // streamInterceptor routes a streaming RPC and applies the checks that unaryCall.admit applies to unary RPCs.
 // A stream that requires a leader is canceled once the leader has been lost for Options.LeaderLossTimeout.
-func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-	h := s.readHeader(ss.Context(), info.FullMethod, "stream")
+func (s *Server) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+	h := s.parseHeader(ss.Context(), info.FullMethod, "stream")
 	if h.routeErr != nil {
 		return h.routeErr
 	}
-	if h.named {
+	if h.isTenant {
 		api, err := s.router.await(ss.Context(), h.keyspace)
 		if err != nil {
 			return err
 		}
-		if srv, err = api.service(info.FullMethod); err != nil {
+		if srv, err = api.streamService(info.FullMethod); err != nil {
 			return err
 		}
-		if err := api.checkCaller(ss.Context(), false); err != nil {
+		if err := api.checkClientCert(ss.Context(), false); err != nil {
 			return err
 		}
-		s, ss = api.server, &limitedStream{ServerStream: ss, keyspace: api}
+		s, ss = api.server, &tenantStream{ServerStream: ss, tenant: api}
 	}
-	if s.b.Status().Learner && info.FullMethod != pb.Maintenance_Snapshot_FullMethodName {
+	if s.backend.Status().Learner && info.FullMethod != pb.Maintenance_Snapshot_FullMethodName {
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
-	if err := h.admit(s.b.Status().Leader); err != nil {
+	if err := h.admit(s.backend.Status().Leader); err != nil {
 		return err
 	}
-	if !s.b.Current() && info.FullMethod != healthpb.Health_Watch_FullMethodName {
-		if err := s.untilCurrent(ss.Context()); err != nil {
+	if !s.backend.IsCaughtUp() && info.FullMethod != healthpb.Health_Watch_FullMethodName {
+		if err := s.waitUntilCaughtUp(ss.Context()); err != nil {
 			return err
 		}
 	}
-	if !h.needsLeader {
+	if !h.requiresLeader {
 		return next(srv, ss)
 	}
 	ctx, cancel := context.WithCancelCause(ss.Context())
 	defer cancel(nil)
-	release := s.leader.watch(cancel)
+	release := s.leaderMonitor.register(cancel)
 	defer release()
 	return next(srv, streamWithContext{ss, ctx})
 }
@@ -84,24 +84,24 @@ func (s streamWithContext) Context() context.Context { return s.ctx }
 // leaderMonitor cancels the streams that require a leader once there has been no leader for timeout. Its
 // goroutine runs only while such streams exist.
 type leaderMonitor struct {
-	b        Backend
-	patience time.Duration
+	backend Backend
+	timeout time.Duration
 
 	mu      sync.Mutex
 	streams map[uint64]context.CancelCauseFunc
-	next    uint64
+	nextID  uint64
 	stop    context.CancelFunc // stops the goroutine; nil if it is not running
 }
 
 // register adds a stream's cancel function, and release removes it.
-func (l *leaderMonitor) watch(cancel context.CancelCauseFunc) (release func()) {
+func (l *leaderMonitor) register(cancel context.CancelCauseFunc) (release func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.streams == nil {
 		l.streams = make(map[uint64]context.CancelCauseFunc)
 	}
-	id := l.next
-	l.next++
+	id := l.nextID
+	l.nextID++
 	l.streams[id] = cancel
 	if l.stop == nil {
 		ctx, stop := context.WithCancel(context.Background())
@@ -122,13 +122,13 @@ func (l *leaderMonitor) release(id uint64) {
 }
 
 func (l *leaderMonitor) run(ctx context.Context) {
-	timer := time.NewTimer(l.patience)
+	timer := time.NewTimer(l.timeout)
 	defer timer.Stop()
 	for {
-		changed := l.b.LeaderChanged()
+		changed := l.backend.LeaderChanged()
 		var lost <-chan time.Time
-		if l.b.Status().Leader == 0 {
-			timer.Reset(l.patience)
+		if l.backend.Status().Leader == 0 {
+			timer.Reset(l.timeout)
 			lost = timer.C
 		}
 		select {

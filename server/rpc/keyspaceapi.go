@@ -22,7 +22,7 @@ import (
 )
 
 // tenantAPI serves one keyspace other than the default one. An idle tenantAPI has no goroutines or timers.
-type keyspaceAPI struct {
+type tenantAPI struct {
 	server *Server
 	// router is shared by all keyspaces.
 	router   *router
@@ -31,57 +31,57 @@ type keyspaceAPI struct {
 	// exportSlots limits concurrent exports by cluster administrators. It is separate from the limit on the
 	// tenant's own snapshots, and has several slots so that one backup to slow storage does not block
 	// another.
-	exports chan struct{}
+	exportSlots chan struct{}
 	// restoreLock is held while the tenant restores the keyspace through this member.
-	restores chan struct{}
+	restoreLock chan struct{}
 	// rejected counts the requests and watchers that were rejected by the keyspace's limits.
-	refused atomic.Uint64
+	rejected atomic.Uint64
 
-	lastRules atomic.Pointer[access.Rules] // cache for policy
+	cachedPolicy atomic.Pointer[access.Policy] // cache for policy
 	// http is created on the first HTTP request.
 	httpOnce sync.Once
 	http     http.Handler
 }
 
-func newKeyspaceAPI(base *Server, k *state.Keyspace) *keyspaceAPI {
-	a := &keyspaceAPI{router: base.router, services: map[string]any{}, handlers: map[string]grpc.UnaryHandler{}, exports: make(chan struct{}, maxSnapshots), restores: make(chan struct{}, 1)}
+func newTenantAPI(base *Server, k *state.Keyspace) *tenantAPI {
+	a := &tenantAPI{router: base.router, services: map[string]any{}, handlers: map[string]grpc.UnaryHandler{}, exportSlots: make(chan struct{}, maxSnapshots), restoreLock: make(chan struct{}, 1)}
 	s := &Server{
-		b: base.o.Keyspaces.In(k), o: base.o, calls: base.calls, codec: base.codec, methods: base.methods, now: base.now,
-		defragmenting: make(chan struct{}, 1), snapshots: make(chan struct{}, 1), health: base.health, checks: base.checks,
-		hashing: make(chan struct{}, 1), hashes: base.hashes, changesReads: make(chan struct{}, maxChangesReads),
-		requests: base.requests, responses: base.responses, passwords: base.passwords.another(), keyspace: a,
+		backend: base.opts.Keyspaces.BackendFor(k), opts: base.opts, requestMetrics: base.requestMetrics, codec: base.codec, grpcMetrics: base.grpcMetrics, now: base.now,
+		defragLock: make(chan struct{}, 1), snapshotSlots: make(chan struct{}, 1), health: base.health, healthCheckMetrics: base.healthCheckMetrics,
+		hashLock: make(chan struct{}, 1), hashSlots: base.hashSlots, changesReadSlots: make(chan struct{}, maxChangesReads),
+		requestBudget: base.requestBudget, responseBudget: base.responseBudget, passwordLimiter: base.passwordLimiter.forTenant(), tenant: a,
 	}
-	s.metrics, s.leader, s.barrier.s = &metrics{s: s}, leaderMonitor{b: s.b, patience: s.o.LeaderLossTimeout}, s
+	s.metrics, s.leaderMonitor, s.readBatcher.s = &metrics{s: s}, leaderMonitor{backend: s.backend, timeout: s.opts.LeaderLossTimeout}, s
 	a.server = s
-	s.registerForKeyspace(a)
+	s.registerKeyspaceServices(a)
 	return a
 }
 
 // id returns the keyspace ID under which memory reservations are accounted.
-func (a *keyspaceAPI) id() uint32 { return uint32(a.server.b.Keyspace().ID()) }
+func (a *tenantAPI) id() uint32 { return uint32(a.server.backend.Keyspace().ID()) }
 
 // policy returns the access policy for the keyspace's current settings.
-func (a *keyspaceAPI) rules() *access.Rules {
-	info := a.server.b.Info()
-	r := a.lastRules.Load()
+func (a *tenantAPI) policy() *access.Policy {
+	info := a.server.backend.Info()
+	r := a.cachedPolicy.Load()
 	if r == nil || r.Info != info {
-		r = access.NewRules(info, a.server.o.QuotaBytes, a.router.authorities)
-		a.lastRules.Store(r)
+		r = access.NewPolicy(info, a.server.opts.QuotaBytes, a.router.clientCAs)
+		a.cachedPolicy.Store(r)
 	}
 	return r
 }
 
 // throttleStream delays the next chunk of a streamed response until earlier large responses are paid off, as
 // for a range request. a is nil for the default keyspace, which is never throttled.
-func (a *keyspaceAPI) paceStream(ctx context.Context) error {
+func (a *tenantAPI) throttleStream(ctx context.Context) error {
 	if a == nil {
 		return nil
 	}
-	return pause(ctx, a.rules().Debt())
+	return sleep(ctx, a.policy().ResponseDelay())
 }
 
 // sleep waits for d, or returns the RPC's error if ctx is done first.
-func pause(ctx context.Context, d time.Duration) error {
+func sleep(ctx context.Context, d time.Duration) error {
 	if d == 0 {
 		return nil
 	}
@@ -97,65 +97,65 @@ func pause(ctx context.Context, d time.Duration) error {
 
 // routeToKeyspace binds the RPC to the keyspace that it addresses, and waits for that keyspace's rate
 // limiter.
-func (c *unaryCall) enterKeyspace() error {
-	if h := c.header; h.routeErr != nil || !h.named {
+func (c *unaryCall) routeToKeyspace() error {
+	if h := c.header; h.routeErr != nil || !h.isTenant {
 		return h.routeErr
 	}
-	if c.s.keyspace == nil {
+	if c.s.tenant == nil {
 		api, err := c.s.router.await(c, c.header.keyspace)
 		if err != nil {
 			return err
 		}
 		if c.handler = api.handlers[c.header.method.Name]; c.handler == nil {
-			return errDefaultOnly(c.header.method.Name)
+			return errDefaultKeyspaceOnly(c.header.method.Name)
 		}
 		c.s = api.server
-		c.reservation.In(api.id())
+		c.reservation.SetKeyspace(api.id())
 	}
-	if c.rules == nil {
-		if err := c.s.keyspace.accept(c); err != nil {
+	if c.policy == nil {
+		if err := c.s.tenant.admit(c); err != nil {
 			return err
 		}
 	}
-	if c.turnAt.IsZero() {
+	if c.notBefore.IsZero() {
 		return nil
 	}
-	if err := mustStop(c); err != nil {
+	if err := suspendIfInline(c); err != nil {
 		return err
 	}
-	err := pause(c, max(time.Until(c.turnAt), 0))
+	err := sleep(c, max(time.Until(c.notBefore), 0))
 	if err != nil {
-		c.rules.GiveBack(c.turns)
+		c.policy.Refund(c.rateTokens)
 	}
 	return err
 }
 
 // admit checks the client certificate of an RPC and reserves its rate limit tokens.
-func (a *keyspaceAPI) accept(c *unaryCall) error {
-	r := a.rules()
-	if r != c.header.accepted.Load() {
-		if err := a.checkCaller(c, false); err != nil {
+func (a *tenantAPI) admit(c *unaryCall) error {
+	r := a.policy()
+	if r != c.header.acceptedBy.Load() {
+		if err := a.checkClientCert(c, false); err != nil {
 			return err
 		}
-		c.header.accepted.Store(r)
+		c.header.acceptedBy.Store(r)
 	}
 	req := c.request.(proto.Message)
-	turns, wait, err := r.Take(a.server.requestBytes(req))
+	tokens, wait, err := r.ReserveRequest(a.server.rateLimitBytes(req))
 	if err != nil {
-		a.refused.Add(1)
+		a.rejected.Add(1)
 		return err
 	}
-	if mayReadMuch(req) {
-		wait = max(wait, r.Debt())
+	if mayReturnManyKeys(req) {
+		wait = max(wait, r.ResponseDelay())
 	}
-	if c.rules, c.turns = r, turns; wait > 0 {
-		c.turnAt = time.Now().Add(wait)
+	if c.policy, c.rateTokens = r, tokens; wait > 0 {
+		c.notBefore = time.Now().Add(wait)
 	}
 	return nil
 }
 
 // mayReturnManyKeys reports whether the response to a request can contain many keys.
-func mayReadMuch(req proto.Message) bool {
+func mayReturnManyKeys(req proto.Message) bool {
 	switch r := req.(type) {
 	case *pb.RangeRequest:
 		return len(r.RangeEnd) > 0 && !r.CountOnly
@@ -166,8 +166,8 @@ func mayReadMuch(req proto.Message) bool {
 }
 
 // translateError replaces err with a "keyspace not found" error if the keyspace was deleted during the RPC.
-func (a *keyspaceAPI) outcome(err error) error {
-	if a != nil && err != nil && a.server.b.Keyspace().Gone() {
+func (a *tenantAPI) translateError(err error) error {
+	if a != nil && err != nil && a.server.backend.Keyspace().IsDeleted() {
 		return rpcerr.ToGRPC(state.ErrKeyspaceNotFound)
 	}
 	return err
@@ -175,62 +175,62 @@ func (a *keyspaceAPI) outcome(err error) error {
 
 // tenantStream applies the keyspace's rate limit to the messages that a client sends. It fails the stream
 // once the keyspace no longer trusts the client's certificate.
-type limitedStream struct {
+type tenantStream struct {
 	grpc.ServerStream
-	keyspace *keyspaceAPI
+	tenant *tenantAPI
 	// acceptedBy is the access policy that last accepted the client's certificate.
-	accepted atomic.Pointer[access.Rules]
+	acceptedBy atomic.Pointer[access.Policy]
 }
 
 // recheckClientCert verifies the client's certificate again if the access policy has changed.
-func (s *limitedStream) check() error {
-	r := s.keyspace.rules()
-	if r == s.accepted.Load() {
+func (s *tenantStream) recheckClientCert() error {
+	r := s.tenant.policy()
+	if r == s.acceptedBy.Load() {
 		return nil
 	}
-	if err := s.keyspace.checkCaller(s.Context(), true); err != nil {
+	if err := s.tenant.checkClientCert(s.Context(), true); err != nil {
 		return err
 	}
-	s.accepted.Store(r)
+	s.acceptedBy.Store(r)
 	return nil
 }
 
 // SendMsg implements grpc.ServerStream.
-func (s *limitedStream) SendMsg(m any) error {
-	if err := s.check(); err != nil {
+func (s *tenantStream) SendMsg(m any) error {
+	if err := s.recheckClientCert(); err != nil {
 		return err
 	}
 	return s.ServerStream.SendMsg(m)
 }
 
 // RecvMsg implements grpc.ServerStream.
-func (s *limitedStream) RecvMsg(m any) error {
+func (s *tenantStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
-	r := s.keyspace.rules()
-	if err := pause(s.Context(), r.TakeMessage()); err != nil {
-		r.ReturnMessage()
+	r := s.tenant.policy()
+	if err := sleep(s.Context(), r.ReserveMessage()); err != nil {
+		r.RefundMessage()
 		return err
 	}
-	return s.check()
+	return s.recheckClientCert()
 }
 
 // admitWatcher reports whether the keyspace is below its watcher limit, and counts a rejection if it is not.
-func (a *keyspaceAPI) mayWatch() bool {
+func (a *tenantAPI) admitWatcher() bool {
 	if a == nil {
 		return true
 	}
-	limit := a.rules().Watchers
-	if limit < 0 || int64(a.server.b.Hub().Watchers()) < limit {
+	limit := a.policy().Watchers
+	if limit < 0 || int64(a.server.backend.Hub().Watchers()) < limit {
 		return true
 	}
-	a.refused.Add(1)
+	a.rejected.Add(1)
 	return false
 }
 
 // clientURLs returns the URL that the caller used to reach the keyspace, or nil if it is unknown.
-func (a *keyspaceAPI) url(ctx context.Context) []string {
+func (a *tenantAPI) clientURLs(ctx context.Context) []string {
 	scheme := "http://"
 	if p, ok := peer.FromContext(ctx); ok {
 		if _, secure := p.AuthInfo.(credentials.TLSInfo); secure || httpapi.IsGateway(p) && httpapi.IsSecure(ctx) {

@@ -12,26 +12,26 @@ import (
 // topKeyspacesPerRanking bounds the cardinality of the per-keyspace metrics, because a cluster can have
 // thousands of keyspaces. Only this many keyspaces are reported from each of three rankings: by size, by
 // quota utilization, and by rejected requests.
-const namedKeyspaces = 10
+const topKeyspacesPerRanking = 10
 
 var (
-	descKeyspaceSize = describe("metastore_keyspace_size_bytes", "Size of a keyspace in bytes. Per-keyspace series cover only "+
+	descKeyspaceSize = newDesc("metastore_keyspace_size_bytes", "Size of a keyspace in bytes. Per-keyspace series cover only "+
 		"the largest, fullest and most throttled keyspaces.", "keyspace")
-	descKeyspaceQuota   = describe("metastore_keyspace_quota_bytes", "Storage quota of a keyspace in bytes.", "keyspace")
-	descKeyspaceRefused = describe("metastore_keyspace_refused_requests_total", "Total number of requests and watchers that this "+
+	descKeyspaceQuota    = newDesc("metastore_keyspace_quota_bytes", "Storage quota of a keyspace in bytes.", "keyspace")
+	descKeyspaceRejected = newDesc("metastore_keyspace_refused_requests_total", "Total number of requests and watchers that this "+
 		"member rejected because of the keyspace's limits.", "keyspace")
 )
 
 // keyspaceUsage is a keyspace's usage relative to its limits.
-type keyspaceUse struct {
+type keyspaceUsage struct {
 	name string
 	// quotaBytes is negative if there is no limit.
 	sizeBytes, quotaBytes int64
-	refused               uint64
+	rejected              uint64
 }
 
 // quotaUtilization returns the used fraction of the quota, or 0 if there is no quota.
-func (u keyspaceUse) fullness() float64 {
+func (u keyspaceUsage) quotaUtilization() float64 {
 	if u.quotaBytes <= 0 {
 		return 0
 	}
@@ -39,35 +39,35 @@ func (u keyspaceUse) fullness() float64 {
 }
 
 func (m *metrics) collectKeyspaces(gauge gaugeFunc, ch chan<- prometheus.Metric) {
-	all := m.s.o.Keyspaces.Keyspaces()
+	all := m.s.opts.Keyspaces.Keyspaces()
 	gauge(descKeyspaces, float64(len(all)))
-	var uses []keyspaceUse
+	var uses []keyspaceUsage
 	for _, k := range all {
 		if !k.Ready() {
 			continue
 		}
-		info := m.s.o.Keyspaces.InfoOf(k)
-		uses = append(uses, keyspaceUse{info.Name, k.Size().CountedBytes(), access.Quota(info.Settings, m.s.o.QuotaBytes), m.s.router.refused(k)})
+		info := m.s.opts.Keyspaces.InfoOf(k)
+		uses = append(uses, keyspaceUsage{info.Name, k.Size().CountedBytes(), access.Quota(info.Settings, m.s.opts.QuotaBytes), m.s.router.rejectedCount(k)})
 	}
-	for _, u := range standingOut(uses) {
+	for _, u := range topKeyspaces(uses) {
 		gauge(descKeyspaceSize, float64(u.sizeBytes), u.name)
 		if u.quotaBytes >= 0 {
 			gauge(descKeyspaceQuota, float64(u.quotaBytes), u.name)
 		}
-		ch <- prometheus.MustNewConstMetric(descKeyspaceRefused, prometheus.CounterValue, float64(u.refused), u.name)
+		ch <- prometheus.MustNewConstMetric(descKeyspaceRejected, prometheus.CounterValue, float64(u.rejected), u.name)
 	}
 }
 
 // topKeyspaces returns the keyspaces that get their own series, sorted by name.
-func standingOut(all []keyspaceUse) (named []keyspaceUse) {
-	for _, order := range []func(a, b keyspaceUse) int{
-		func(a, b keyspaceUse) int { return cmp.Compare(b.sizeBytes, a.sizeBytes) },
-		func(a, b keyspaceUse) int { return cmp.Compare(b.fullness(), a.fullness()) },
-		func(a, b keyspaceUse) int { return cmp.Compare(b.refused, a.refused) },
+func topKeyspaces(all []keyspaceUsage) (top []keyspaceUsage) {
+	for _, order := range []func(a, b keyspaceUsage) int{
+		func(a, b keyspaceUsage) int { return cmp.Compare(b.sizeBytes, a.sizeBytes) },
+		func(a, b keyspaceUsage) int { return cmp.Compare(b.quotaUtilization(), a.quotaUtilization()) },
+		func(a, b keyspaceUsage) int { return cmp.Compare(b.rejected, a.rejected) },
 	} {
-		slices.SortFunc(all, func(a, b keyspaceUse) int { return cmp.Or(order(a, b), cmp.Compare(a.name, b.name)) })
-		named = append(named, all[:min(len(all), namedKeyspaces)]...)
+		slices.SortFunc(all, func(a, b keyspaceUsage) int { return cmp.Or(order(a, b), cmp.Compare(a.name, b.name)) })
+		top = append(top, all[:min(len(all), topKeyspacesPerRanking)]...)
 	}
-	slices.SortFunc(named, func(a, b keyspaceUse) int { return cmp.Compare(a.name, b.name) })
-	return slices.CompactFunc(named, func(a, b keyspaceUse) bool { return a.name == b.name })
+	slices.SortFunc(top, func(a, b keyspaceUsage) int { return cmp.Compare(a.name, b.name) })
+	return slices.CompactFunc(top, func(a, b keyspaceUsage) bool { return a.name == b.name })
 }

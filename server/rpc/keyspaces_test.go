@@ -34,13 +34,13 @@ func (c catalogued) Keyspaces() []*state.Keyspace { return c.b.m.Keyspaces() }
 func (c catalogued) LastDeletion() uint64 { return c.b.m.LastDeletion() }
 
 // racingMember calls before ahead of its next proposal, and stops after left proposals.
-type late struct {
+type racingMember struct {
 	*member
 	before func()
 	left   int
 }
 
-func (l *late) Propose(ctx context.Context, c state.Command) (state.Result, uint64, error) {
+func (l *racingMember) Propose(ctx context.Context, c state.Command) (state.Result, uint64, error) {
 	if do := l.before; do != nil {
 		l.before = nil
 		do()
@@ -52,7 +52,7 @@ func (l *late) Propose(ctx context.Context, c state.Command) (state.Result, uint
 }
 
 // Two members change different settings of a keyspace at the same time.
-func TestSettingsThatChangeAtOnce(t *testing.T) {
+func TestConcurrentSettingsChanges(t *testing.T) {
 	for _, c := range []struct {
 		level state.Level
 		left  int
@@ -60,11 +60,11 @@ func TestSettingsThatChangeAtOnce(t *testing.T) {
 		{state.SettingsLevel, 1}, // also if the second member stops after its first command
 		{state.GroupsLevel, 2},
 	} {
-		t.Run(fmt.Sprint("level ", c.level), func(t *testing.T) { testSettingsThatChangeAtOnce(t, c.level, c.left) })
+		t.Run(fmt.Sprint("level ", c.level), func(t *testing.T) { testConcurrentSettingsChanges(t, c.level, c.left) })
 	}
 }
 
-func testSettingsThatChangeAtOnce(t *testing.T, level state.Level, left int) {
+func testConcurrentSettingsChanges(t *testing.T, level state.Level, left int) {
 	b := newMember(t, watch.Options{})
 	if err := b.raiseLevel(t.Context(), level); err != nil {
 		t.Fatal(err)
@@ -83,7 +83,7 @@ func testSettingsThatChangeAtOnce(t *testing.T, level state.Level, left int) {
 		}
 	}
 	quota, rate := int64(1000), int64(50)
-	set(&late{member: b, left: left, before: func() { set(b, &metastorepb.KeyspaceSettings{QuotaBytes: &quota}) }}, &metastorepb.KeyspaceSettings{RequestsPerSecond: &rate})
+	set(&racingMember{member: b, left: left, before: func() { set(b, &metastorepb.KeyspaceSettings{QuotaBytes: &quota}) }}, &metastorepb.KeyspaceSettings{RequestsPerSecond: &rate})
 	want := state.KeyspaceSettings{QuotaBytes: quota, RequestsPerSecond: rate, Watchers: 9}
 	if got := b.m.Find("a").Info().Settings; !got.Equal(want) {
 		t.Errorf("got %+v, want %+v", got, want)
@@ -92,7 +92,7 @@ func testSettingsThatChangeAtOnce(t *testing.T, level state.Level, left int) {
 
 // The default keyspace's revision reflects neither tenant writes nor auth changes. Each of them must change
 // the fingerprint in the Status header.
-func TestWrittenCoversAllKeyspaces(t *testing.T) {
+func TestWriteFingerprintCoversAllKeyspaces(t *testing.T) {
 	b := newMember(t, watch.Options{})
 	s, err := New(b, Options{Keyspaces: catalogued{oneKeyspace{b: b}}})
 	if err != nil {
@@ -120,20 +120,20 @@ func TestWrittenCoversAllKeyspaces(t *testing.T) {
 		{"a new keyspace", func() state.Command { return state.CreateKeyspace("a", state.KeyspaceSettings{}, false) }, true},
 		{"a key there", func() state.Command { return command(b.m.Find("a").ID(), state.KindPut, put) }, true},
 		{"a user there", func() state.Command { return command(b.m.Find("a").ID(), state.KindUserAdd, user) }, true},
-		{"its end", func() state.Command { return state.RetireKeyspace(b.m.Find("a").ID(), 2, time.UnixMilli(1)) }, true},
-		{"its return", func() state.Command { return state.ReviveKeyspace(b.m.Retired()[0].ID(), "a") }, true},
+		{"its end", func() state.Command { return state.SoftDeleteKeyspace(b.m.Find("a").ID(), 2, time.UnixMilli(1)) }, true},
+		{"its return", func() state.Command { return state.UndeleteKeyspace(b.m.SoftDeleted()[0].ID(), "a") }, true},
 	} {
-		before := s.written()
+		before := s.writeFingerprint()
 		if r, _, err := b.Propose(t.Context(), c.command()); err != nil || r.Err != nil {
 			t.Fatal(c.name, err, r.Err)
 		}
-		if changed := s.written() != before; changed != c.changes {
+		if changed := s.writeFingerprint() != before; changed != c.changes {
 			t.Errorf("%s: it has changed: %t, want %t", c.name, changed, c.changes)
 		}
-		if was := texts[s.written()]; was != "" && c.changes {
+		if was := texts[s.writeFingerprint()]; was != "" && c.changes {
 			t.Errorf("after %s, it is as after %s", c.name, was)
 		}
-		texts[s.written()] = c.name
+		texts[s.writeFingerprint()] = c.name
 	}
 }
 
@@ -162,7 +162,7 @@ type inGroup struct {
 	group Backend
 }
 
-func (i inGroup) In(*state.Keyspace) Backend { return i.group }
+func (i inGroup) BackendFor(*state.Keyspace) Backend { return i.group }
 
 // Get reflects all previously acknowledged writes and auth changes of the keyspace.
 func TestGetCatchesUpWithTheKeyspace(t *testing.T) {
@@ -188,7 +188,7 @@ func TestGetCatchesUpWithTheKeyspace(t *testing.T) {
 	}
 	root := auth.Identity{User: "root", Revision: 99}
 	first := get()
-	users, written := map[uint64]string{first.UsersRevision: "nothing"}, map[string]bool{s.written(): true}
+	users, written := map[uint64]string{first.UsersRevision: "nothing"}, map[string]bool{s.writeFingerprint(): true}
 	for _, c := range []struct {
 		name    string
 		kind    state.Kind
@@ -204,18 +204,18 @@ func TestGetCatchesUpWithTheKeyspace(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		group.missing = []state.Command{{Keyspace: group.Keyspace().ID(), Kind: c.kind, Body: body, By: root}}
+		group.missing = []state.Command{{Keyspace: group.Keyspace().ID(), Kind: c.kind, Body: body, Caller: root}}
 		now := get().UsersRevision
-		if was := users[now]; was != "" || written[s.written()] {
-			t.Errorf("%s: users_revision is %d as after %q; the text in the header is an old one: %t", c.name, now, was, written[s.written()])
+		if was := users[now]; was != "" || written[s.writeFingerprint()] {
+			t.Errorf("%s: users_revision is %d as after %q; the text in the header is an old one: %t", c.name, now, was, written[s.writeFingerprint()])
 		}
-		users[now], written[s.written()] = c.name, true
+		users[now], written[s.writeFingerprint()] = c.name, true
 	}
 	body, err := proto.Marshal(&pb.PutRequest{Key: []byte("k")})
 	if err != nil {
 		t.Fatal(err)
 	}
-	group.missing = []state.Command{{Keyspace: group.Keyspace().ID(), Kind: state.KindPut, Body: body, By: root}}
+	group.missing = []state.Command{{Keyspace: group.Keyspace().ID(), Kind: state.KindPut, Body: body, Caller: root}}
 	if now := get(); now.Revision != first.Revision+1 {
 		t.Errorf("revision %d after a put, and %d before", now.Revision, first.Revision)
 	}

@@ -24,7 +24,7 @@ type kvServer struct {
 // Range serves remote clients. The key-value pairs in the response may already be encoded (see
 // state.RangeEncoded), so in-process callers use localKV instead.
 func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	return s.rangeBy(ctx, r, readEncoded)
+	return s.serveRange(ctx, r, readEncoded)
 }
 
 func readEncoded(c *unaryCall, k *state.Keyspace, r *pb.RangeRequest) (resp *pb.RangeResponse, err error) {
@@ -32,68 +32,68 @@ func readEncoded(c *unaryCall, k *state.Keyspace, r *pb.RangeRequest) (resp *pb.
 	if !c.isInline() {
 		memory = new(state.RangeMemory)
 	}
-	if resp, c.more, err = k.RangeEncoded(r, c.grow(), memory); errors.Is(err, mvcc.ErrWouldWait) {
-		err = c.stop(ownGoroutine)
+	if resp, c.extraKVs, err = k.RangeEncoded(r, c.growFunc(), memory); errors.Is(err, mvcc.ErrWouldBlock) {
+		err = c.suspend(needsGoroutine)
 	}
 	return resp, err
 }
 
-func (s *kvServer) rangeBy(ctx context.Context, r *pb.RangeRequest, read func(*unaryCall, *state.Keyspace, *pb.RangeRequest) (*pb.RangeResponse, error)) (resp *pb.RangeResponse, err error) {
-	c := callOf(ctx)
-	called := beginOf(c, r)
+func (s *kvServer) serveRange(ctx context.Context, r *pb.RangeRequest, read func(*unaryCall, *state.Keyspace, *pb.RangeRequest) (*pb.RangeResponse, error)) (resp *pb.RangeResponse, err error) {
+	c := callFromContext(ctx)
+	start := requestStartTime(c, r)
 	if err := requests.CheckRange(r); err != nil {
-		s.calls.Answered("Range", time.Since(called), err)
+		s.requestMetrics.ObserveRequest("Range", time.Since(start), err)
 		return nil, err
 	}
 	var took time.Duration // 0 until the range has been read
 	defer func() {
-		if c.hasStopped() {
+		if c.isSuspended() {
 			return
 		}
 		if took == 0 {
-			took = time.Since(called)
+			took = time.Since(start)
 		}
 		s.metrics.ranges.Add(1)
-		s.calls.Answered("Range", took, err)
+		s.requestMetrics.ObserveRequest("Range", took, err)
 	}()
-	m, err := s.readable(ctx, r.Serializable)
+	m, err := s.readState(ctx, r.Serializable)
 	if err != nil {
 		return nil, err
 	}
-	allowed, err := s.allowRange(ctx, r.Key, r.RangeEnd)
+	authz, err := s.authorizeRange(ctx, r.Key, r.RangeEnd)
 	if err != nil {
 		return nil, err
 	}
-	waited := time.Since(called)
+	waited := time.Since(start)
 	resp, err = read(c, m, r)
-	if c.hasStopped() {
+	if c.isSuspended() {
 		return nil, err
 	}
-	took = time.Since(called)
-	s.calls.Ranged(took-waited, err)
+	took = time.Since(start)
+	s.requestMetrics.ObserveRange(took-waited, err)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	if err := allowed.recheck(); err != nil {
+	if err := authz.recheck(); err != nil {
 		return nil, err
 	}
-	s.complete(resp.Header)
+	s.fillHeader(resp.Header)
 	return resp, nil
 }
 
 // readState returns the state to read from. Unless serializable is set, the state contains every write that
 // was acknowledged before the call.
-func (s *Server) readable(ctx context.Context, serializable bool) (*state.Keyspace, error) {
+func (s *Server) readState(ctx context.Context, serializable bool) (*state.Keyspace, error) {
 	if !serializable {
-		if err := s.barrier.wait(ctx); err != nil {
+		if err := s.readBatcher.wait(ctx); err != nil {
 			return nil, err
 		}
 	}
-	k := s.b.Keyspace()
-	if k.Gone() && serializable { // the keyspace may have moved to another group, so catch up first
-		return s.readable(ctx, false)
+	k := s.backend.Keyspace()
+	if k.IsDeleted() && serializable { // the keyspace may have moved to another group, so catch up first
+		return s.readState(ctx, false)
 	}
-	if k.Gone() {
+	if k.IsDeleted() {
 		return nil, rpcerr.ToGRPC(state.ErrKeyspaceNotFound)
 	}
 	return k, nil
@@ -124,24 +124,24 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 	if err := s.checkQuota(ctx, requests.TxnCost(r)); err != nil {
 		return nil, err
 	}
-	if err := requests.CheckTxn(r, s.o.MaxTxnOps); err != nil {
+	if err := requests.CheckTxn(r, s.opts.MaxTxnOps); err != nil {
 		return nil, err
 	}
-	if err := requests.CheckKeysOnce(r.Success); err != nil {
+	if err := requests.CheckDuplicateKeys(r.Success); err != nil {
 		return nil, err
 	}
-	if err := requests.CheckKeysOnce(r.Failure); err != nil {
+	if err := requests.CheckDuplicateKeys(r.Failure); err != nil {
 		return nil, err
 	}
 	defer func() {
-		if c := callOf(ctx); !c.hasStopped() || c.needs == commit { // otherwise the handler runs again and counts the transaction then
+		if c := callFromContext(ctx); !c.isSuspended() || c.suspendReason == needsCommit { // otherwise the handler runs again and counts the transaction then
 			s.metrics.txns.Add(1)
 		}
 	}()
 	if txn.IsReadOnly(r) {
 		return s.readTxn(ctx, r)
 	}
-	if err := s.checkScanned(ctx, r); err != nil {
+	if err := s.checkScanLimit(ctx, r); err != nil {
 		return nil, err
 	}
 	m, err := s.propose(ctx, state.KindTxn, r)
@@ -150,28 +150,28 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 }
 
 func (s *kvServer) readTxn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnResponse, err error) {
-	if err := mustStop(ctx); err != nil {
+	if err := suspendIfInline(ctx); err != nil {
 		return nil, err
 	}
-	defer func(begin time.Time) { s.calls.Answered("ReadonlyTxn", time.Since(begin), err) }(time.Now())
-	m, err := s.readable(ctx, allSerializable(r))
+	defer func(begin time.Time) { s.requestMetrics.ObserveRequest("ReadonlyTxn", time.Since(begin), err) }(time.Now())
+	m, err := s.readState(ctx, allSerializable(r))
 	if err != nil {
 		return nil, err
 	}
-	allowed, err := s.allow(ctx, func(users *auth.State, by auth.Identity) error {
-		return users.CheckTxn(by, r, leaseKeys(m))
+	authz, err := s.authorize(ctx, func(users *auth.State, identity auth.Identity) error {
+		return users.CheckTxn(identity, r, leaseKeys(m))
 	})
 	if err != nil {
 		return nil, err
 	}
-	resp, err = m.ReadTxnWithin(r, reservationOf(ctx).Grow)
+	resp, err = m.ReadTxnWithin(r, responseReservation(ctx).Grow)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	if err := allowed.recheck(); err != nil {
+	if err := authz.recheck(); err != nil {
 		return nil, err
 	}
-	s.complete(resp.Header)
+	s.fillHeader(resp.Header)
 	return resp, nil
 }
 

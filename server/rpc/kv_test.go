@@ -246,7 +246,7 @@ func TestQuota(t *testing.T) {
 
 // Small requests are served on the goroutine that reads the connection. One that has to wait must not block
 // the RPCs behind it.
-func TestNothingHoldsUpAConnection(t *testing.T) {
+func TestWaitingRequestDoesNotBlockConnection(t *testing.T) {
 	s := serve(t, Options{QuotaBytes: 1}, watch.Options{})
 	hold := make(chan struct{})
 	s.mu.Lock()
@@ -376,10 +376,10 @@ func TestRangeStreamIsOneRevision(t *testing.T) {
 		must[*clientv3.PutResponse](t)(s.client.Put(ctx, fmt.Sprintf("k%02d", i), "old"))
 	}
 	var refusal error // of recheck
-	c := chunks{s: s.s, ctx: ctx, recheck: func() error { return refusal }, key: []byte("k"), end: []byte("l"), left: 1 << 40, shape: &pb.RangeRequest{}}
+	c := rangeStreamer{s: s.s, ctx: ctx, recheck: func() error { return refusal }, key: []byte("k"), end: []byte("l"), remaining: 1 << 40, options: &pb.RangeRequest{}}
 	var last *pb.RangeResponse
 	total := 0
-	err := c.send(func(m any) error {
+	err := c.sendAll(func(m any) error {
 		r := m.(*pb.RangeStreamResponse)
 		for _, kv := range r.RangeResponse.Kvs {
 			if !bytes.Equal(kv.Value, []byte("old")) {
@@ -396,7 +396,7 @@ func TestRangeStreamIsOneRevision(t *testing.T) {
 	}
 	// Pairs that were read before the users changed are not sent.
 	refusal = rpctypes.ErrGRPCAuthOldRevision
-	for name, answer := range map[string]func(func(any) error) error{"chunks": c.send, "the count": c.count} {
+	for name, answer := range map[string]func(func(any) error) error{"chunks": c.sendAll, "the count": c.sendCount} {
 		if err := answer(func(any) error { t.Errorf("%s: sent", name); return nil }); !errors.Is(err, refusal) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -404,7 +404,7 @@ func TestRangeStreamIsOneRevision(t *testing.T) {
 }
 
 // Values that a transaction reuses through ignore_value count as if the request contained them.
-func TestKeptValuesCount(t *testing.T) {
+func TestReusedValuesCountTowardLimits(t *testing.T) {
 	s := serve(t, Options{MaxRequestBytes: 4 << 10}, watch.Options{})
 	keep := func(keys ...string) error {
 		var puts []clientv3.Op

@@ -32,14 +32,14 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 	if err := s.checkQuota(ctx, leaseOverheadBytes); err != nil {
 		return nil, err
 	}
-	if err := s.checkLeases(); err != nil {
+	if err := s.checkLeaseQuota(); err != nil {
 		return nil, err
 	}
-	r.TTL = max(r.TTL, s.o.MinLeaseSeconds)
+	r.TTL = max(r.TTL, s.opts.MinLeaseSeconds)
 	choose := r.ID == 0
 	for {
 		if choose {
-			r.ID = s.freeLeaseID()
+			r.ID = s.unusedLeaseID()
 		}
 		m, err := s.propose(ctx, state.KindLeaseGrant, r)
 		if choose && errors.Is(err, rpctypes.ErrGRPCLeaseExist) {
@@ -51,8 +51,8 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 }
 
 // unusedLeaseID returns a positive ID that no lease known to this member has.
-func (s *leaseServer) freeLeaseID() int64 {
-	leases := s.b.Keyspace().Leases()
+func (s *leaseServer) unusedLeaseID() int64 {
+	leases := s.backend.Keyspace().Leases()
 	for {
 		id := 1 + rand.Int64N(math.MaxInt64)
 		if _, taken := leases.Lookup(lease.ID(id)); !taken {
@@ -84,24 +84,24 @@ func (s *leaseServer) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKee
 func (s *leaseServer) keepAlive(ctx context.Context, stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]) error {
 	// The request and response are reused for every message, because nothing retains them.
 	r, resp := new(pb.LeaseKeepAliveRequest), &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
-	if s.keyspace == nil { // tenants' messages must pass the rate limiter in tenantStream
+	if s.tenant == nil { // tenants' messages must pass the rate limiter in tenantStream
 		s.renewInline(ctx)
 	}
-	ctx = rememberCaller(ctx)
+	ctx = withCallerCache(ctx)
 	for {
 		err := stream.RecvMsg(r)
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {
-			s.calls.StreamEnded(ctx, "receive", "lease-keepalive", err)
+			s.requestMetrics.ObserveStreamError(ctx, "receive", "lease-keepalive", err)
 			return err
 		}
 		if err := s.renew(ctx, r.ID, resp, true); err != nil {
 			return err
 		}
 		if err := stream.Send(resp); err != nil {
-			s.calls.StreamEnded(ctx, "send", "lease-keepalive", err)
+			s.requestMetrics.ObserveStreamError(ctx, "send", "lease-keepalive", err)
 			return err
 		}
 	}
@@ -110,9 +110,9 @@ func (s *leaseServer) keepAlive(ctx context.Context, stream grpc.BidiStreamingSe
 // renewInline lets the goroutine that reads the connection renew leases, as long as that does not block.
 // Waking the stream's goroutine would cost more than the renewal (make bench WORKLOAD=lease-keepalive).
 func (s *leaseServer) renewInline(ctx context.Context) {
-	counted := s.methods.Method(pb.Lease_LeaseKeepAlive_FullMethodName)
+	counted := s.grpcMetrics.Method(pb.Lease_LeaseKeepAlive_FullMethodName)
 	r, resp := new(pb.LeaseKeepAliveRequest), &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
-	grpcserver.AnswerAtOnce(ctx, func(message, to []byte) ([]byte, bool) {
+	grpcserver.SetInlineMessageHandler(ctx, func(message, to []byte) ([]byte, bool) {
 		if proto.Unmarshal(message, r) != nil || s.renew(ctx, r.ID, resp, false) != nil {
 			return nil, false
 		}
@@ -125,48 +125,50 @@ func (s *leaseServer) renewInline(ctx context.Context) {
 
 // renew renews a lease and fills in resp. If mayBlock is false and the renewal would block, renew returns
 // errSuspended.
-func (s *leaseServer) renew(ctx context.Context, id int64, resp *pb.LeaseKeepAliveResponse, mayWait bool) (err error) {
-	if s.b.Keyspace().Auth().Enabled() {
-		if !mayWait { // the permission check visits every key of the lease
-			return errStopped
+func (s *leaseServer) renew(ctx context.Context, id int64, resp *pb.LeaseKeepAliveResponse, mayBlock bool) (err error) {
+	if s.backend.Keyspace().Auth().Enabled() {
+		if !mayBlock { // the permission check visits every key of the lease
+			return errSuspended
 		}
-		if _, err := s.allow(ctx, func(users *auth.State, by auth.Identity) error { return s.mayRenew(users, by, id) }); err != nil {
+		if _, err := s.authorize(ctx, func(users *auth.State, identity auth.Identity) error {
+			return s.checkRenewPermission(users, identity, id)
+		}); err != nil {
 			return err
 		}
 	}
 	// Read the revision before renewing. A client that sees its lease alive at some revision must not find it
 	// revoked at an earlier one.
-	resp.Header.Revision, resp.ID = s.b.Keyspace().KV().Rev(), id
-	s.complete(resp.Header)
+	resp.Header.Revision, resp.ID = s.backend.Keyspace().KV().Rev(), id
+	s.fillHeader(resp.Header)
 	var renewed bool
-	if resp.TTL, renewed = s.b.RenewLeaseAtOnce(lease.ID(id)); renewed {
+	if resp.TTL, renewed = s.backend.TryRenewLease(lease.ID(id)); renewed {
 		return nil
 	}
-	if !mayWait {
-		return errStopped
+	if !mayBlock {
+		return errSuspended
 	}
-	if resp.TTL, err = s.b.RenewLease(ctx, lease.ID(id)); err != nil && !errors.Is(err, lease.ErrNotFound) {
+	if resp.TTL, err = s.backend.RenewLease(ctx, lease.ID(id)); err != nil && !errors.Is(err, lease.ErrNotFound) {
 		return rpcerr.ToGRPC(err)
 	}
 	return nil
 }
 
 // checkRenewPermission requires write permission on all keys attached to the lease.
-func (s *leaseServer) mayRenew(users *auth.State, by auth.Identity, id int64) error {
-	if err := users.CheckKnown(by); err != nil {
+func (s *leaseServer) checkRenewPermission(users *auth.State, identity auth.Identity, id int64) error {
+	if err := users.CheckIdentified(identity); err != nil {
 		return err
 	}
-	return users.CheckLeaseWrite(by, id, leaseKeys(s.b.Keyspace()))
+	return users.CheckLeaseWrite(identity, id, leaseKeys(s.backend.Keyspace()))
 }
 
 // leaseReadCheck returns a check that requires read permission on all keys attached to the leases.
-func mayList(m *state.Keyspace, ids ...lease.ID) permission {
-	return func(users *auth.State, by auth.Identity) error {
-		if err := users.CheckKnown(by); err != nil {
+func leaseReadCheck(m *state.Keyspace, ids ...lease.ID) permissionCheck {
+	return func(users *auth.State, identity auth.Identity) error {
+		if err := users.CheckIdentified(identity); err != nil {
 			return err
 		}
 		for _, id := range ids {
-			if err := users.CheckLeaseRead(by, int64(id), leaseKeys(m)); err != nil {
+			if err := users.CheckLeaseRead(identity, int64(id), leaseKeys(m)); err != nil {
 				return err
 			}
 		}
@@ -179,7 +181,7 @@ func leaseKeys(m *state.Keyspace) auth.LeaseKeys {
 }
 
 func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
-	m, err := s.readable(ctx, false)
+	m, err := s.readState(ctx, false)
 	if err != nil {
 		return nil, err
 	}
@@ -187,26 +189,26 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	if r.Keys {
 		wanted = append(wanted, lease.ID(r.ID))
 	}
-	allowed, err := s.allow(ctx, mayList(m, wanted...))
+	authz, err := s.authorize(ctx, leaseReadCheck(m, wanted...))
 	if err != nil {
 		return nil, err
 	}
 	resp := &pb.LeaseTimeToLiveResponse{Header: s.headerAt(m.KV().Rev()), ID: r.ID}
 	granted, ok := m.Leases().Lookup(lease.ID(r.ID))
 	if !ok {
-		return s.noLease(ctx, r.ID)
+		return s.leaseNotFoundResponse(ctx, r.ID)
 	}
-	left, err := s.b.LeaseRemaining(ctx, lease.ID(r.ID))
+	remaining, err := s.backend.LeaseRemaining(ctx, lease.ID(r.ID))
 	if errors.Is(err, lease.ErrNotFound) {
-		return s.noLease(ctx, r.ID)
+		return s.leaseNotFoundResponse(ctx, r.ID)
 	}
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	resp.TTL, resp.GrantedTTL = int64(max(left, 0).Seconds()), granted.TTLSeconds
+	resp.TTL, resp.GrantedTTL = int64(max(remaining, 0).Seconds()), granted.TTLSeconds
 	if r.Keys {
 		resp.Keys = m.LeaseKeys(lease.ID(r.ID))
-		return resp, allowed.recheck()
+		return resp, authz.recheck()
 	}
 	return resp, nil
 }
@@ -214,8 +216,8 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 // leaseNotFoundResponse returns the response for a missing lease. The deletion of the lease's keys can become
 // visible slightly after the lease disappears, so a read barrier ensures that the response's revision
 // includes that deletion.
-func (s *leaseServer) noLease(ctx context.Context, id int64) (*pb.LeaseTimeToLiveResponse, error) {
-	m, err := s.readable(ctx, false)
+func (s *leaseServer) leaseNotFoundResponse(ctx context.Context, id int64) (*pb.LeaseTimeToLiveResponse, error) {
+	m, err := s.readState(ctx, false)
 	if err != nil {
 		return nil, err
 	}
@@ -223,12 +225,12 @@ func (s *leaseServer) noLease(ctx context.Context, id int64) (*pb.LeaseTimeToLiv
 }
 
 func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
-	m, err := s.readable(ctx, false)
+	m, err := s.readState(ctx, false)
 	if err != nil {
 		return nil, err
 	}
 	ids := m.Leases().ByExpiry(s.now())
-	allowed, err := s.allow(ctx, mayList(m, ids...))
+	authz, err := s.authorize(ctx, leaseReadCheck(m, ids...))
 	if err != nil {
 		return nil, err
 	}
@@ -236,5 +238,5 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	for _, id := range ids {
 		resp.Leases = append(resp.Leases, &pb.LeaseStatus{ID: int64(id)})
 	}
-	return resp, allowed.recheck()
+	return resp, authz.recheck()
 }

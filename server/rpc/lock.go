@@ -17,14 +17,14 @@ type lockServer struct {
 // Lock blocks until the lock is acquired. If the request has no lease, Lock grants one; the client must then
 // take the lease ID from the returned key and keep the lease alive.
 func (s *lockServer) Lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lockpb.LockResponse, error) {
-	ctx = rememberCaller(ctx)
-	session, err := s.session(ctx, r.Lease)
+	ctx = withCallerCache(ctx)
+	session, err := s.newSession(ctx, r.Lease)
 	if err != nil {
 		return nil, err
 	}
 	m := concurrency.NewMutex(session, string(r.Name))
 	if err := m.Lock(ctx); err != nil {
-		s.endSession(ctx, session, r.Lease)
+		s.revokeSessionLease(ctx, session, r.Lease)
 		return nil, err
 	}
 	return &v3lockpb.LockResponse{Header: m.Header(), Key: []byte(m.Key())}, nil
@@ -32,7 +32,7 @@ func (s *lockServer) Lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lock
 
 // Unlock deletes the key that Lock returned.
 func (s *lockServer) Unlock(ctx context.Context, r *v3lockpb.UnlockRequest) (*v3lockpb.UnlockResponse, error) {
-	resp, err := s.client(ctx).Delete(ctx, string(r.Key))
+	resp, err := s.localClient(ctx).Delete(ctx, string(r.Key))
 	if err != nil {
 		return nil, err
 	}

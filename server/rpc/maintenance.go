@@ -45,26 +45,26 @@ const (
 )
 
 // setStatusHeaders adds the headers above to the response.
-func (s *Server) tellStatus(ctx context.Context) {
-	if s.keyspace != nil {
+func (s *Server) setStatusHeaders(ctx context.Context) {
+	if s.tenant != nil {
 		return // tenants must not see details of the cluster
 	}
 	number := func(n uint64) string { return strconv.FormatUint(n, 10) }
-	index, term := s.b.LogEnd()
-	st := s.b.Status()
+	index, term := s.backend.LastLogPosition()
+	st := s.backend.Status()
 	// SetHeader does not fail for an RPC that arrived over a connection.
 	_ = grpc.SetHeader(ctx, metadata.Pairs(headerCluster, number(st.ClusterID), headerMember, number(st.ID),
 		headerVersion, Version, headerCommitted, number(st.Committed),
-		headerLevel, number(uint64(s.b.Keyspace().Level())),
-		headerLogIndex, number(index), headerLogTerm, number(term), headerOtherLogs, s.otherLogs(), headerSettings, s.o.Settings, headerWritten, s.written()))
+		headerLevel, number(uint64(s.backend.Keyspace().Level())),
+		headerLogIndex, number(index), headerLogTerm, number(term), headerOtherLogs, s.formatGroupLogEnds(), headerSettings, s.opts.Settings, headerWritten, s.writeFingerprint()))
 }
 
 // formatGroupLogEnds formats the last log entry of every group except the first as group:term/index. For
 // example, "2:7/31 3:6/40" means that the log of group 2 ends at index 31 in term 7.
-func (s *Server) otherLogs() string {
+func (s *Server) formatGroupLogEnds() string {
 	var logs []string
 	if s.router != nil {
-		for _, g := range s.o.Keyspaces.GroupStatus() {
+		for _, g := range s.opts.Keyspaces.GroupStatus() {
 			if g.Group != state.FirstGroup {
 				logs = append(logs, fmt.Sprintf("%d:%d/%d", g.Group, g.LogTerm, g.LogIndex))
 			}
@@ -75,17 +75,17 @@ func (s *Server) otherLogs() string {
 
 // writeFingerprint returns a hash that changes with every write to a tenant keyspace and with every auth
 // change. The revision of the default keyspace reflects neither.
-func (s *Server) written() string {
+func (s *Server) writeFingerprint() string {
 	sum := fnv.New64a()
 	add := func(id state.KeyspaceID, revision int64, users uint64) {
 		_, _ = fmt.Fprintln(sum, id, revision, users) // writing to a hash cannot fail
 	}
-	add(0, 0, admin.UsersRevision(s.b.Keyspace()))
+	add(0, 0, admin.UsersRevision(s.backend.Keyspace()))
 	if s.router != nil {
-		if last := s.o.Keyspaces.LastDeletion(); last > 0 { // a keyspace may have been deleted and undeleted, and is then missing from backups taken in between
+		if last := s.opts.Keyspaces.LastDeletion(); last > 0 { // a keyspace may have been deleted and undeleted, and is then missing from backups taken in between
 			add(0, int64(last), 0)
 		}
-		for _, k := range s.o.Keyspaces.Keyspaces() {
+		for _, k := range s.opts.Keyspaces.Keyspaces() {
 			if k.Ready() {
 				add(k.ID(), k.KV().Rev(), admin.UsersRevision(k))
 			}
@@ -96,8 +96,8 @@ func (s *Server) written() string {
 
 // Status reports this member's local view and works without a leader.
 func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
-	s.tellStatus(ctx)
-	m, st := s.b.Keyspace(), s.b.Status()
+	s.setStatusHeaders(ctx)
+	m, st := s.backend.Keyspace(), s.backend.Status()
 	size := m.Size()
 	resp := &pb.StatusResponse{
 		Header:           s.headerAt(m.KV().Rev()),
@@ -120,7 +120,7 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 		resp.Errors = append(resp.Errors, a.String())
 	}
 	if s.router != nil {
-		for _, g := range s.o.Keyspaces.GroupStatus() {
+		for _, g := range s.opts.Keyspaces.GroupStatus() {
 			if g.Leaderless && g.Group != state.FirstGroup {
 				resp.Errors = append(resp.Errors, fmt.Sprintf("group %d has no leader", g.Group))
 			}
@@ -141,20 +141,20 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 const (
 	// hashCPUShare is the fraction of one core that hashing may use while other requests are being served. It
 	// is higher than for snapshots because clients wait for a hash with their normal request timeout.
-	hashShare = 0.4
+	hashCPUShare = 0.4
 	// maxHashes limits how many keyspaces a member hashes concurrently.
 	maxHashes = 4
 )
 
 // runHash waits for the keyspace's hash lock and a member-wide slot, and then calls hash, which must call
 // pause between steps.
-func (s *maintenanceServer) hashInTurn(ctx context.Context, took prometheus.Observer, hash func(k *state.Keyspace, pause func() error) error) error {
-	err := within(ctx, s.hashing, func() error {
-		return within(ctx, s.hashes, func() error {
-			defer func(begin time.Time) { took.Observe(time.Since(begin).Seconds()) }(time.Now())
-			k := s.b.Keyspace()
+func (s *maintenanceServer) runHash(ctx context.Context, duration prometheus.Observer, hash func(k *state.Keyspace, pause func() error) error) error {
+	err := withSlot(ctx, s.hashLock, func() error {
+		return withSlot(ctx, s.hashSlots, func() error {
+			defer func(begin time.Time) { duration.Observe(time.Since(begin).Seconds()) }(time.Now())
+			k := s.backend.Keyspace()
 			return k.RetryWhileDeleting(ctx, func() error {
-				pacer := pace.New(hashShare, s.served)
+				pacer := pace.New(hashCPUShare, s.activity)
 				return hash(k, func() error { return pacer.Pause(ctx) })
 			})
 		})
@@ -168,7 +168,7 @@ func (s *maintenanceServer) hashInTurn(ctx context.Context, took prometheus.Obse
 func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
 	var rev int64
 	var hash uint32
-	err := s.hashInTurn(ctx, s.calls.Hash, func(k *state.Keyspace, pause func() error) (err error) {
+	err := s.runHash(ctx, s.requestMetrics.Hash, func(k *state.Keyspace, pause func() error) (err error) {
 		rev = k.KV().Rev()
 		hash, err = k.HashInSteps(pause)
 		return err
@@ -182,7 +182,7 @@ func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.Ha
 func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {
 	var hash uint32
 	var compact, current int64
-	err := s.hashInTurn(ctx, s.calls.HashRev, func(k *state.Keyspace, pause func() error) (err error) {
+	err := s.runHash(ctx, s.requestMetrics.HashRev, func(k *state.Keyspace, pause func() error) (err error) {
 		hash, compact, current, err = k.KV().HashKVInSteps(r.Revision, pause)
 		return err
 	})
@@ -199,29 +199,29 @@ func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 // Defragment runs one defragmentation at a time. Concurrent requests queue.
 func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
 	select {
-	case s.defragmenting <- struct{}{}:
-		defer func() { <-s.defragmenting }()
+	case s.defragLock <- struct{}{}:
+		defer func() { <-s.defragLock }()
 	case <-ctx.Done():
 		return nil, rpcerr.ToGRPC(ctx.Err())
 	}
-	if s.o.StopOnDefrag && s.keyspace == nil { // Defragment is a no-op for tenants
+	if s.opts.StopOnDefrag && s.tenant == nil { // Defragment is a no-op for tenants
 		s.setServing(false, "defrag is active")
 		defer s.setServing(true, "")
 	}
-	if err := s.b.Defragment(); err != nil {
+	if err := s.backend.Defragment(); err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
 	return &pb.DefragmentResponse{}, nil
 }
 
 func (s *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {
-	if !s.b.Status().IsLeader() {
+	if !s.backend.Status().IsLeader() {
 		return nil, rpctypes.ErrGRPCNotLeader
 	}
-	if m, ok := s.b.Keyspace().Member(r.TargetID); !ok || m.Learner {
+	if m, ok := s.backend.Keyspace().Member(r.TargetID); !ok || m.Learner {
 		return nil, rpctypes.ErrGRPCBadLeaderTransferee
 	}
-	if err := s.b.MoveLeader(ctx, r.TargetID); err != nil {
+	if err := s.backend.MoveLeader(ctx, r.TargetID); err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
 	return &pb.MoveLeaderResponse{}, nil

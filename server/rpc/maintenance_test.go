@@ -16,12 +16,12 @@ import (
 )
 
 // statusCounter counts the calls to Status, which pacers make to detect other activity.
-type watched struct {
+type statusCounter struct {
 	*member
 	asked atomic.Int64
 }
 
-func (w *watched) Status() replica.Status {
+func (w *statusCounter) Status() replica.Status {
 	w.asked.Add(1)
 	return w.member.Status()
 }
@@ -35,8 +35,8 @@ func hashes(s *Server) map[string]func(context.Context) error {
 	}
 }
 
-func TestHashesMakeWayForOthers(t *testing.T) {
-	b := &watched{member: newMember(t, watch.Options{})}
+func TestHashesArePaced(t *testing.T) {
+	b := &statusCounter{member: newMember(t, watch.Options{})}
 	s, err := New(b, Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -58,7 +58,7 @@ func TestHashesMakeWayForOthers(t *testing.T) {
 }
 
 // Each keyspace is hashed once at a time, and the member hashes only a few keyspaces at a time.
-func TestHashesTakeTurns(t *testing.T) {
+func TestHashConcurrencyLimits(t *testing.T) {
 	b := newMember(t, watch.Options{})
 	s, err := New(b, Options{Keyspaces: oneKeyspace{b: b}})
 	if err != nil {
@@ -77,17 +77,17 @@ func TestHashesTakeTurns(t *testing.T) {
 				t.Errorf("%s %s: %v", name, when, err)
 			}
 		}
-		s.hashing <- struct{}{}
+		s.hashLock <- struct{}{}
 		check("beside another hash of the same keyspace", hash, codes.DeadlineExceeded)
 		check("beside a hash of another keyspace", hashes(other)[name], codes.OK)
-		<-s.hashing
+		<-s.hashLock
 		for range maxHashes {
-			s.hashes <- struct{}{}
+			s.hashSlots <- struct{}{}
 		}
 		check("beside too many", hash, codes.DeadlineExceeded)
 		check("beside too many", hashes(other)[name], codes.DeadlineExceeded)
 		for range maxHashes {
-			<-s.hashes
+			<-s.hashSlots
 		}
 		check("alone", hash, codes.OK)
 	}

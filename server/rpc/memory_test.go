@@ -23,7 +23,7 @@ import (
 )
 
 // stall requests a range on its own connection and never reads the response.
-func (s *served) stall(t *testing.T, ctx context.Context, method string, r *pb.RangeRequest) *grpc.ClientConn {
+func (s *testServer) stall(t *testing.T, ctx context.Context, method string, r *pb.RangeRequest) *grpc.ClientConn {
 	t.Helper()
 	conn, err := grpc.NewClient(s.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
@@ -43,7 +43,7 @@ func (s *served) stall(t *testing.T, ctx context.Context, method string, r *pb.R
 	return conn
 }
 
-func (s *served) fill(t *testing.T, prefix string, n, sizeBytes int) {
+func (s *testServer) fill(t *testing.T, prefix string, n, sizeBytes int) {
 	t.Helper()
 	for i := range n {
 		must[*clientv3.PutResponse](t)(s.client.Put(t.Context(), fmt.Sprintf("%s%03d", prefix, i), strings.Repeat("v", sizeBytes)))
@@ -54,8 +54,8 @@ func (s *served) fill(t *testing.T, prefix string, n, sizeBytes int) {
 // served. The memory is released when they disconnect.
 func TestStalledResponses(t *testing.T) {
 	const limit = 16 << 20
-	s := serve(t, Options{ResponsesBytes: limit}, watch.Options{})
-	s.s.responses.Wait = 10 * time.Millisecond
+	s := serve(t, Options{ResponseBudgetBytes: limit}, watch.Options{})
+	s.s.responseBudget.Timeout = 10 * time.Millisecond
 	s.fill(t, "k", 40, 100<<10)
 	all := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -67,13 +67,13 @@ func TestStalledResponses(t *testing.T) {
 		}
 		conns = append(conns, s.stall(t, ctx, method, all))
 	}
-	eventually(t, func() bool { return s.s.responses.UsedBytes() >= limit/4 })
+	eventually(t, func() bool { return s.s.responseBudget.UsedBytes() >= limit/4 })
 	for i := range 40 {
 		r := must[*clientv3.GetResponse](t)(s.client.Get(t.Context(), fmt.Sprintf("k%03d", i)))
 		if len(r.Kvs) != 1 || len(r.Kvs[0].Value) != 100<<10 {
 			t.Fatalf("while others stall: %v", r.Header)
 		}
-		if used := s.s.responses.UsedBytes(); used > limit {
+		if used := s.s.responseBudget.UsedBytes(); used > limit {
 			t.Fatalf("%d bytes are under way", used)
 		}
 	}
@@ -81,12 +81,12 @@ func TestStalledResponses(t *testing.T) {
 		_ = c.Close()
 	}
 	cancel()
-	eventually(t, func() bool { runtime.GC(); return s.s.responses.UsedBytes() == 0 })
+	eventually(t, func() bool { runtime.GC(); return s.s.responseBudget.UsedBytes() == 0 })
 	r := must[*clientv3.GetResponse](t)(s.client.Get(t.Context(), "k", clientv3.WithPrefix()))
 	if len(r.Kvs) != 40 {
 		t.Errorf("%d pairs", len(r.Kvs))
 	}
-	eventually(t, func() bool { return s.s.responses.UsedBytes() == 0 })
+	eventually(t, func() bool { return s.s.responseBudget.UsedBytes() == 0 })
 }
 
 // The memory of a response is used again after the response was sent. No client gets the data of
@@ -140,7 +140,7 @@ func eventually(t *testing.T, ok func() bool) {
 
 // A response that exceeds the budget is rejected with gRPC's error, but can be streamed.
 func TestResponseTooLarge(t *testing.T) {
-	s := serve(t, Options{ResponsesBytes: 1}, watch.Options{}) // this becomes the minimum of 12 MiB
+	s := serve(t, Options{ResponseBudgetBytes: 1}, watch.Options{}) // this becomes the minimum of 12 MiB
 	s.fill(t, "k", 80, 100<<10)
 	ctx := t.Context()
 	kv := pb.NewKVClient(s.conn)
@@ -170,7 +170,7 @@ func TestResponseTooLarge(t *testing.T) {
 	if r, err := s.client.Delete(ctx, "k", clientv3.WithPrefix(), clientv3.WithPrevKV()); err != nil || len(r.PrevKvs) != 80 {
 		t.Errorf("delete: %v", err)
 	}
-	eventually(t, func() bool { return s.s.responses.UsedBytes() == 0 })
+	eventually(t, func() bool { return s.s.responseBudget.UsedBytes() == 0 })
 }
 
 // slowMember proposes nothing until it is told to.
@@ -190,11 +190,11 @@ func (m *slowMember) Propose(ctx context.Context, c state.Command) (state.Result
 // take effect.
 func TestTooManyRequestBytes(t *testing.T) {
 	m := &slowMember{member: newMember(t, watch.Options{}), entered: make(chan int, 100), gate: make(chan struct{})}
-	s, err := New(m, Options{RequestsBytes: 8 << 20})
+	s, err := New(m, Options{RequestBudgetBytes: 8 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.requests.Wait = 20 * time.Millisecond
+	s.requestBudget.Timeout = 20 * time.Millisecond
 	kv := &kvServer{Server: s}
 	put := func(key string, size int) error {
 		_, err := kv.Put(t.Context(), &pb.PutRequest{Key: []byte(key), Value: make([]byte, size)})
@@ -228,7 +228,7 @@ func TestTooManyRequestBytes(t *testing.T) {
 	if r := must[*pb.RangeResponse](t)(m.m.Range(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})); len(r.Kvs) != puts-refused {
 		t.Errorf("%d pairs are there", len(r.Kvs))
 	}
-	if s.requests.UsedBytes() != 0 {
-		t.Errorf("%d bytes are left", s.requests.UsedBytes())
+	if s.requestBudget.UsedBytes() != 0 {
+		t.Errorf("%d bytes are left", s.requestBudget.UsedBytes())
 	}
 }

@@ -116,7 +116,7 @@ func (d disarmed) ReadBarrier(ctx context.Context) error {
 }
 
 // A member may not know yet that the alarm was disarmed, so it catches up before it rejects a put.
-func TestPutAfterTheAlarmWasTakenBack(t *testing.T) {
+func TestPutAfterAlarmDisarmed(t *testing.T) {
 	m := newMember(t, watch.Options{})
 	s, err := New(disarmed{m, t}, Options{})
 	if err != nil {

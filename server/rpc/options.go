@@ -28,10 +28,10 @@ type Options struct {
 	// default is 256 MiB. ResponseBudgetBytes limits the total size of responses that are being built or
 	// sent; further requests wait briefly and are then rejected. The default is 4 GiB. Small messages are
 	// exempt from both (see budget.ExemptBytes).
-	RequestsBytes, ResponsesBytes int64
+	RequestBudgetBytes, ResponseBudgetBytes int64
 	// MaxWriteResponseBytes is the size limit for the response to a write, if it is higher than the limit for
 	// reads. A client cannot fetch such a response again in pages. The default is 256 MiB.
-	AnswerBytes int64
+	MaxWriteResponseBytes int64
 	// KeepAliveMinTime is the minimum interval between a client's pings. Clients that ping more often are
 	// disconnected. The default is 5 s.
 	KeepAliveMinTime time.Duration
@@ -63,7 +63,7 @@ type Options struct {
 	Keyspaces       Keyspaces
 	KeyspaceDomains []string
 	// IsTrustedClientCA reports whether a CA is in the member's client CA bundle. If it is nil, no CA is.
-	TrustsClientsOf func(authority *x509.Certificate) bool
+	IsTrustedClientCA func(authority *x509.Certificate) bool
 	// IsAdministrator reports whether the client presented a certificate from the admin CA (see
 	// requiresAdminCA). It is nil if no admin CA is configured.
 	IsAdministrator func(client *tls.ConnectionState) bool
@@ -78,12 +78,12 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.MaxTxnOps, 128)
 	setDefault(&o.QuotaBytes, 2<<30)
 	setDefault(&o.MaxConcurrentStreams, math.MaxUint32)
-	setDefault(&o.RequestsBytes, 256<<20)
-	setDefault(&o.ResponsesBytes, 4<<30)
-	setDefault(&o.AnswerBytes, 256<<20)
+	setDefault(&o.RequestBudgetBytes, 256<<20)
+	setDefault(&o.ResponseBudgetBytes, 4<<30)
+	setDefault(&o.MaxWriteResponseBytes, 256<<20)
 	// The budgets must fit the largest request, and a response with an equally large value.
-	o.RequestsBytes = max(o.RequestsBytes, 4*int64(o.MaxRequestBytes))
-	o.ResponsesBytes = max(o.ResponsesBytes, 8*int64(o.MaxRequestBytes))
+	o.RequestBudgetBytes = max(o.RequestBudgetBytes, 4*int64(o.MaxRequestBytes))
+	o.ResponseBudgetBytes = max(o.ResponseBudgetBytes, 8*int64(o.MaxRequestBytes))
 	setDefault(&o.KeepAliveMinTime, 5*time.Second)
 	setDefault(&o.KeepAliveInterval, 2*time.Hour)
 	setDefault(&o.KeepAliveTimeout, 20*time.Second)

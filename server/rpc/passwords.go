@@ -15,38 +15,38 @@ import (
 // passwordLimiter limits how many password hashes are computed concurrently. Each hash occupies a core for
 // about 50 ms, and after a restart all clients authenticate at once. Without a limit, they would starve Raft
 // of CPU.
-type passwords struct {
+type passwordLimiter struct {
 	// memberSlots is a semaphore for the hashes that run on this member. keyspaceSlots is a semaphore for
 	// this keyspace's hashes that run or wait for memberSlots. Together they ensure that other keyspaces
 	// queue behind only a few hashes of this one.
-	all, own chan struct{}
+	memberSlots, keyspaceSlots chan struct{}
 }
 
 // minLoginTime is how long a login may take once it has a slot. A queued login with less time left before its
 // deadline would probably time out, so it yields the slot to the next one.
-const loginTime = 500 * time.Millisecond
+const minLoginTime = 500 * time.Millisecond
 
-func newPasswords() passwords {
+func newPasswordLimiter() passwordLimiter {
 	n := max(runtime.GOMAXPROCS(0)/2, 1)
-	return passwords{all: make(chan struct{}, n), own: make(chan struct{}, n)}
+	return passwordLimiter{memberSlots: make(chan struct{}, n), keyspaceSlots: make(chan struct{}, n)}
 }
 
 // forTenant returns the limiter for another keyspace. If the member has more than one slot, that keyspace
 // always leaves one free for others, however slow its hashes are.
-func (p passwords) another() passwords {
-	return passwords{all: p.all, own: make(chan struct{}, max(cap(p.all)-1, 1))}
+func (p passwordLimiter) forTenant() passwordLimiter {
+	return passwordLimiter{memberSlots: p.memberSlots, keyspaceSlots: make(chan struct{}, max(cap(p.memberSlots)-1, 1))}
 }
 
 // run calls hash once a slot is free, unless the RPC is canceled or about to time out.
-func (p passwords) inTurn(ctx context.Context, hash func() error) error {
-	came := time.Now()
-	return within(ctx, p.own, func() error {
-		return within(ctx, p.all, func() error {
-			if end, ok := ctx.Deadline(); ok && time.Until(end) < min(loginTime, time.Since(came)) {
+func (p passwordLimiter) run(ctx context.Context, hash func() error) error {
+	queuedAt := time.Now()
+	return withSlot(ctx, p.keyspaceSlots, func() error {
+		return withSlot(ctx, p.memberSlots, func() error {
+			if end, ok := ctx.Deadline(); ok && time.Until(end) < min(minLoginTime, time.Since(queuedAt)) {
 				return context.DeadlineExceeded
 			}
-			pace.Step()
-			defer pace.Step()
+			pace.SignalLongTask()
+			defer pace.SignalLongTask()
 			return hash()
 		})
 	})
@@ -54,10 +54,10 @@ func (p passwords) inTurn(ctx context.Context, hash func() error) error {
 
 // withSlot acquires a slot of the semaphore, calls do and releases the slot. It returns the context's error
 // if ctx is done before a slot is free.
-func within(ctx context.Context, room chan struct{}, do func() error) error {
+func withSlot(ctx context.Context, semaphore chan struct{}, do func() error) error {
 	select {
-	case room <- struct{}{}:
-		defer func() { <-room }()
+	case semaphore <- struct{}{}:
+		defer func() { <-semaphore }()
 		return do()
 	case <-ctx.Done():
 		return ctx.Err()
@@ -65,8 +65,8 @@ func within(ctx context.Context, room chan struct{}, do func() error) error {
 }
 
 // checkPasswordHash rejects a hash, from a client or an import, that would be too expensive to verify.
-func (s *Server) checkHash(user string, hash []byte) error {
-	if err := auth.CheckHash(user, hash, auth.Cost(s.o.Auth.BcryptCost)); err != nil {
+func (s *Server) checkPasswordHash(user string, hash []byte) error {
+	if err := auth.CheckHash(user, hash, auth.BcryptCost(s.opts.Auth.BcryptCost)); err != nil {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
 	return nil

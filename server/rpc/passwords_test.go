@@ -18,9 +18,9 @@ import (
 )
 
 // A login waits until a hashing slot is free or the client cancels.
-func TestLoginsWaitForTheirTurn(t *testing.T) {
+func TestLoginsWaitForSlot(t *testing.T) {
 	a := serveAuthed(t, auth.Scheme{})
-	room := a.s.passwords.all
+	room := a.s.passwordLimiter.memberSlots
 	for range cap(room) {
 		room <- struct{}{}
 	}
@@ -43,35 +43,35 @@ func TestLoginsWaitForTheirTurn(t *testing.T) {
 
 // A queued login that is close to its deadline is rejected, so that the next one gets the slot. A login that
 // does not queue always runs.
-func TestLoginsThatComeTooLate(t *testing.T) {
+func TestQueuedLoginNearDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, hold := newPasswords(), make(chan struct{})
-		for range cap(p.all) {
-			go func() { _ = p.inTurn(t.Context(), func() error { <-hold; return nil }) }()
+		p, hold := newPasswordLimiter(), make(chan struct{})
+		for range cap(p.memberSlots) {
+			go func() { _ = p.run(t.Context(), func() error { <-hold; return nil }) }()
 		}
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		late := make(chan error, 1)
-		go func() { late <- p.inTurn(ctx, func() error { return nil }) }()
+		go func() { late <- p.run(ctx, func() error { return nil }) }()
 		time.Sleep(900 * time.Millisecond)
 		close(hold)
 		if err := <-late; !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("100 ms before the end of a second: %v", err)
 		}
-		if err := p.inTurn(ctx, func() error { return nil }); err != nil {
+		if err := p.run(ctx, func() error { return nil }); err != nil {
 			t.Errorf("without a wait: %v", err)
 		}
 	})
 }
 
 // While many logins queue for one keyspace, a login to another keyspace still gets the next slot.
-func TestLoginsOfOneKeyspaceLeaveRoom(t *testing.T) {
+func TestLoginsDoNotStarveOtherKeyspaces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		busy, hold := newPasswords(), make(chan struct{})
-		for range 10 * cap(busy.all) {
+		busy, hold := newPasswordLimiter(), make(chan struct{})
+		for range 10 * cap(busy.memberSlots) {
 			go func() {
-				_ = busy.inTurn(t.Context(), func() error {
+				_ = busy.run(t.Context(), func() error {
 					<-hold
 					return nil
 				})
@@ -80,7 +80,7 @@ func TestLoginsOfOneKeyspaceLeaveRoom(t *testing.T) {
 		synctest.Wait()
 		other := false
 		go func() {
-			_ = busy.another().inTurn(t.Context(), func() error {
+			_ = busy.forTenant().run(t.Context(), func() error {
 				other = true
 				return nil
 			})
@@ -96,17 +96,17 @@ func TestLoginsOfOneKeyspaceLeaveRoom(t *testing.T) {
 }
 
 // Even if the hashes of a keyspace never end, another keyspace can hash its passwords.
-func TestSlowHashesOfOneKeyspaceLeaveRoom(t *testing.T) {
+func TestSlowHashesDoNotStarveOtherKeyspaces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		member, hold := passwords{all: make(chan struct{}, 3)}, make(chan struct{})
-		busy := member.another()
+		member, hold := passwordLimiter{memberSlots: make(chan struct{}, 3)}, make(chan struct{})
+		busy := member.forTenant()
 		for range 10 {
-			go func() { _ = busy.inTurn(t.Context(), func() error { <-hold; return nil }) }()
+			go func() { _ = busy.run(t.Context(), func() error { <-hold; return nil }) }()
 		}
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := member.another().inTurn(ctx, func() error { return nil }); err != nil {
+		if err := member.forTenant().run(ctx, func() error { return nil }); err != nil {
 			t.Errorf("another keyspace: %v", err)
 		}
 		close(hold)

@@ -19,40 +19,40 @@ const leaseOverheadBytes = 64
 
 // quotaBytes returns the keyspace's storage quota, which is negative if there is none.
 func (s *Server) quotaBytes() int64 {
-	if s.keyspace != nil {
-		return s.keyspace.rules().QuotaBytes
+	if s.tenant != nil {
+		return s.tenant.policy().QuotaBytes
 	}
-	return s.o.QuotaBytes
+	return s.opts.QuotaBytes
 }
 
 // fitsQuota reports whether costBytes more would stay below the quota, and the keyspace is below its key
 // limit.
-func (s *Server) hasRoom(costBytes int) bool {
-	quota, k := s.quotaBytes(), s.b.Keyspace()
+func (s *Server) fitsQuota(costBytes int) bool {
+	quota, k := s.quotaBytes(), s.backend.Keyspace()
 	return !k.KV().Full() && (quota < 0 || k.Size().CountedBytes()+int64(costBytes) < quota)
 }
 
 // checkQuota rejects a request that would exceed the quota. It also raises the NOSPACE alarm, which makes all
 // members reject such requests. A cost of 0 always fits.
 func (s *Server) checkQuota(ctx context.Context, costBytes int) error {
-	if costBytes == 0 || s.hasRoom(costBytes) {
+	if costBytes == 0 || s.fitsQuota(costBytes) {
 		return nil
 	}
-	if s.keyspace != nil && !s.b.Keyspace().KV().Settled() { // space may be reclaimed soon without intervention, so raise no alarm
+	if s.tenant != nil && !s.backend.Keyspace().KV().BackgroundWorkDone() { // space may be reclaimed soon without intervention, so raise no alarm
 		return rpctypes.ErrGRPCNoSpace
 	}
-	if err := mustStop(ctx); err != nil {
+	if err := suspendIfInline(ctx); err != nil {
 		return err
 	}
-	id := s.b.Status().ID
-	for _, a := range s.b.Keyspace().Alarms() {
+	id := s.backend.Status().ID
+	for _, a := range s.backend.Keyspace().Alarms() {
 		if a.Alarm == pb.AlarmType_NOSPACE && a.MemberID == id {
 			return rpctypes.ErrGRPCNoSpace
 		}
 	}
 	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: id, Alarm: pb.AlarmType_NOSPACE}
 	if _, err := s.propose(ctx, state.KindAlarm, alarm); err != nil {
-		s.o.Logger.Warn("failed to raise NOSPACE alarm", "error", err)
+		s.opts.Logger.Warn("failed to raise NOSPACE alarm", "error", err)
 	}
 	return rpctypes.ErrGRPCNoSpace
 }
@@ -60,60 +60,60 @@ func (s *Server) checkQuota(ctx context.Context, costBytes int) error {
 // checkReusedValues returns the total size of the existing values that a request rewrites through
 // ignore_value (see requests.ReusesValues). Together, these values must fit both the request size limit and
 // the quota.
-func (s *Server) checkKept(ctx context.Context, by auth.Identity, r proto.Message) (bytes int, err error) {
-	if !requests.KeepsValues(r) {
+func (s *Server) checkReusedValues(ctx context.Context, identity auth.Identity, r proto.Message) (bytes int, err error) {
+	if !requests.ReusesValues(r) {
 		return 0, nil
 	}
-	if err := mustStop(ctx); err != nil { // reading the values may hit the disk
+	if err := suspendIfInline(ctx); err != nil { // reading the values may hit the disk
 		return 0, err
 	}
-	k, users := s.b.Keyspace(), s.b.Keyspace().Auth()
+	k, users := s.backend.Keyspace(), s.backend.Keyspace().Auth()
 	txn, ok := r.(*pb.TxnRequest)
 	if !ok {
 		txn = &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: r.(*pb.PutRequest)}}}}
 	}
-	if users.CheckTxn(by, txn, leaseKeys(k)) != nil {
+	if users.CheckTxn(identity, txn, leaseKeys(k)) != nil {
 		return 0, nil // apply will deny the request, and the caller must learn nothing about the values
 	}
-	kept, err := requests.KeptByTxn(k.KV(), txn)
+	reused, err := requests.ReusedByTxn(k.KV(), txn)
 	if err != nil {
 		return 0, rpcerr.ToGRPC(err)
 	}
-	if kept.Values > 1 && kept.Bytes > s.o.MaxRequestBytes {
+	if reused.Count > 1 && reused.Bytes > s.opts.MaxRequestBytes {
 		return 0, rpctypes.ErrGRPCRequestTooLarge
 	}
-	return kept.Bytes, s.checkQuota(ctx, kept.Bytes)
+	return reused.Bytes, s.checkQuota(ctx, reused.Bytes)
 }
 
 // checkLeaseQuota rejects a new lease if the memory of all leases would exceed the keyspace's quota. It
 // raises no alarm, because an alarm would also block puts, and leases expire on their own.
-func (s *Server) checkLeases() error {
-	if others := s.b.Keyspace().Leases().Len(); !s.hasRoom(leaseOverheadBytes + others*access.LeaseMemoryBytes) {
+func (s *Server) checkLeaseQuota() error {
+	if others := s.backend.Keyspace().Leases().Len(); !s.fitsQuota(leaseOverheadBytes + others*access.LeaseMemoryBytes) {
 		return rpctypes.ErrGRPCNoSpace
 	}
 	return nil
 }
 
 // blockedByNoSpaceAlarm reports whether this member knows of a NOSPACE alarm and the request would add data.
-func (s *Server) isFull(r proto.Message) bool {
-	return s.b.Keyspace().IsFull() && state.AddsData(r)
+func (s *Server) blockedByNoSpaceAlarm(r proto.Message) bool {
+	return s.backend.Keyspace().IsFull() && state.AddsData(r)
 }
 
 // checkNoSpaceAlarm rejects a request before it is proposed if a NOSPACE alarm blocks it. Applying the
 // request would fail with the same error, but would still grow the Raft log. The member catches up first,
 // because the alarm may have been disarmed through another member.
-func (s *Server) refuseFull(ctx context.Context, r proto.Message) error {
-	if !s.isFull(r) {
+func (s *Server) checkNoSpaceAlarm(ctx context.Context, r proto.Message) error {
+	if !s.blockedByNoSpaceAlarm(r) {
 		return nil
 	}
-	if err := mustStop(ctx); err != nil {
+	if err := suspendIfInline(ctx); err != nil {
 		return err
 	}
-	if err := s.b.ReadBarrier(ctx); err != nil {
+	if err := s.backend.ReadBarrier(ctx); err != nil {
 		return rpcerr.ToGRPC(err)
 	}
-	if !s.isFull(r) {
+	if !s.blockedByNoSpaceAlarm(r) {
 		return nil
 	}
-	return rpcerr.ToGRPC(s.b.Keyspace().CheckAlarms(r))
+	return rpcerr.ToGRPC(s.backend.Keyspace().CheckAlarms(r))
 }

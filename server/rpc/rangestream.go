@@ -29,32 +29,32 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingSe
 		return err
 	}
 	s.metrics.ranges.Add(1)
-	if _, err := s.readable(stream.Context(), r.Serializable); err != nil {
+	if _, err := s.readState(stream.Context(), r.Serializable); err != nil {
 		return err
 	}
-	allowed, err := s.allowRange(stream.Context(), r.Key, r.RangeEnd)
+	authz, err := s.authorizeRange(stream.Context(), r.Key, r.RangeEnd)
 	if err != nil {
 		return err
 	}
-	c := chunks{s: s.Server, ctx: stream.Context(), recheck: allowed.recheck, key: r.Key, end: r.RangeEnd, rev: r.Revision, left: r.Limit,
-		shape: &pb.RangeRequest{KeysOnly: r.KeysOnly, SortTarget: r.SortTarget}}
-	c.pacer = pace.NewCrowded(budget.ReadShare, s.served)
-	if c.left <= 0 {
-		c.left = math.MaxInt64
+	c := rangeStreamer{s: s.Server, ctx: stream.Context(), recheck: authz.recheck, key: r.Key, end: r.RangeEnd, rev: r.Revision, remaining: r.Limit,
+		options: &pb.RangeRequest{KeysOnly: r.KeysOnly, SortTarget: r.SortTarget}}
+	c.pacer = pace.NewLingering(budget.ReadCPUShare, s.activity)
+	if c.remaining <= 0 {
+		c.remaining = math.MaxInt64
 	}
 	c.limit = firstChunkKeys
 	if r.Limit < 0 {
 		c.limit = 0 // send everything in one chunk, as etcd does
 	}
-	answer := c.send
+	respond := c.sendAll
 	if r.CountOnly {
-		answer = c.count
+		respond = c.sendCount
 	}
-	return answer(stream.SendMsg)
+	return respond(stream.SendMsg)
 }
 
 // rangeStreamer tracks the progress of one RangeStream RPC.
-type chunks struct {
+type rangeStreamer struct {
 	s   *Server
 	ctx context.Context // the context of the RPC
 	// recheck revalidates the caller's permission before each chunk is sent (see Server.authorize).
@@ -63,10 +63,10 @@ type chunks struct {
 	rev      int64  // the revision of all chunks; 0 before the first read
 	// options holds the KeysOnly and SortTarget fields of the request. As in etcd, each chunk is sorted
 	// separately.
-	shape *pb.RangeRequest
-	limit int64 // maximum number of keys in the next chunk; 0 means no limit
-	left  int64 // keys left until the request's limit is reached
-	sent  int64
+	options   *pb.RangeRequest
+	limit     int64 // maximum number of keys in the next chunk; 0 means no limit
+	remaining int64 // keys left until the request's limit is reached
+	sent      int64
 	// pacer yields to other requests between chunks.
 	pacer *pace.Pacer
 	// headerRev is the store's revision when the stream began.
@@ -75,16 +75,16 @@ type chunks struct {
 
 // read reads up to limit keys from the unsent part of the range, or only counts that part if countOnly is
 // set. Counting at an old revision visits every key, so reads of chunks skip the count.
-func (c *chunks) read(d *budget.Reservation, limit int64, countOnly bool) (*pb.RangeResponse, error) {
+func (c *rangeStreamer) read(d *budget.Reservation, limit int64, countOnly bool) (*pb.RangeResponse, error) {
 	// A Raft snapshot may have replaced the state since the last chunk. The new state either still has the
 	// revision or reports that it is compacted.
-	read := c.s.b.Keyspace().RangeUncounted
+	read := c.s.backend.Keyspace().RangeWithoutCount
 	if countOnly {
-		read = c.s.b.Keyspace().RangeWithin
+		read = c.s.backend.Keyspace().RangeWithin
 	}
 	resp, err := read(&pb.RangeRequest{
 		Key: c.key, RangeEnd: c.end, Revision: c.rev, Limit: limit,
-		KeysOnly: txn.ReadsKeysOnly(c.shape) && !countOnly, CountOnly: countOnly,
+		KeysOnly: txn.ReadsKeysOnly(c.options) && !countOnly, CountOnly: countOnly,
 	}, d.Grow)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
@@ -96,7 +96,7 @@ func (c *chunks) read(d *budget.Reservation, limit int64, countOnly bool) (*pb.R
 }
 
 // sendCount responds to a CountOnly request.
-func (c *chunks) count(send func(any) error) error {
+func (c *rangeStreamer) sendCount(send func(any) error) error {
 	resp, err := c.read(nil, 0, true)
 	if err == nil {
 		err = c.recheck()
@@ -109,9 +109,9 @@ func (c *chunks) count(send func(any) error) error {
 }
 
 // sendAll sends all chunks.
-func (c *chunks) send(send func(any) error) error {
+func (c *rangeStreamer) sendAll(send func(any) error) error {
 	for {
-		if err := c.s.keyspace.paceStream(c.ctx); err != nil {
+		if err := c.s.tenant.throttleStream(c.ctx); err != nil {
 			return err
 		}
 		begin := time.Now()
@@ -119,7 +119,7 @@ func (c *chunks) send(send func(any) error) error {
 		if err != nil || last {
 			return err
 		}
-		if err := pause(c.ctx, c.pacer.After(time.Since(begin))); err != nil {
+		if err := sleep(c.ctx, c.pacer.After(time.Since(begin))); err != nil {
 			return err
 		}
 	}
@@ -127,9 +127,9 @@ func (c *chunks) send(send func(any) error) error {
 
 // sendChunk reads and sends the next chunk. The chunk counts against the response budget until it has been
 // written to the connection.
-func (c *chunks) sendChunk(send func(any) error) (last bool, err error) {
-	d := c.s.reservation(c.ctx, c.s.responses)
-	out, last, err := c.next(&d)
+func (c *rangeStreamer) sendChunk(send func(any) error) (last bool, err error) {
+	d := c.s.newReservation(c.ctx, c.s.responseBudget)
+	out, last, err := c.nextChunk(&d)
 	if err == nil {
 		err = c.recheck()
 	}
@@ -138,19 +138,19 @@ func (c *chunks) sendChunk(send func(any) error) (last bool, err error) {
 		return false, err
 	}
 	size := proto.Size(out)
-	if err := send(codec.Reserve(out, nil, &d)); err != nil {
+	if err := send(codec.WithReservation(out, nil, &d)); err != nil {
 		return false, err
 	}
-	c.limit = nextChunkKeys(c.limit, size, c.s.o.MaxRequestBytes)
-	if api := c.s.keyspace; api != nil {
-		api.rules().Charge(int64(size))
+	c.limit = nextChunkKeys(c.limit, size, c.s.opts.MaxRequestBytes)
+	if api := c.s.tenant; api != nil {
+		api.policy().ChargeResponse(int64(size))
 	}
 	return last, nil
 }
 
 // nextChunk reads the next chunk.
-func (c *chunks) next(d *budget.Reservation) (m *pb.RangeStreamResponse, last bool, err error) {
-	c.limit = min(c.limit, c.left)
+func (c *rangeStreamer) nextChunk(d *budget.Reservation) (m *pb.RangeStreamResponse, last bool, err error) {
+	c.limit = min(c.limit, c.remaining)
 	resp, err := c.read(d, c.limit, false)
 	if err != nil {
 		return nil, false, err
@@ -162,14 +162,14 @@ func (c *chunks) next(d *budget.Reservation) (m *pb.RangeStreamResponse, last bo
 	if resp.More {
 		c.key = append(bytes.Clone(resp.Kvs[n-1].Key), 0)
 	}
-	resp.Kvs = txn.Arrange(resp.Kvs, c.shape)
+	resp.Kvs = txn.SortAndStrip(resp.Kvs, c.options)
 	c.sent += n
-	c.left -= n
+	c.remaining -= n
 	out := &pb.RangeResponse{Kvs: resp.Kvs}
-	last = !resp.More || c.left == 0
+	last = !resp.More || c.remaining == 0
 	if last {
 		out.Header, out.More = c.s.headerAt(c.headerRev), resp.More
-		if out.Count, err = c.total(resp.More); err != nil {
+		if out.Count, err = c.totalKeys(resp.More); err != nil {
 			return nil, false, err
 		}
 	}
@@ -178,7 +178,7 @@ func (c *chunks) next(d *budget.Reservation) (m *pb.RangeStreamResponse, last bo
 
 // totalKeys returns the number of keys in the whole range. more indicates that keys remain after the last
 // chunk.
-func (c *chunks) total(more bool) (int64, error) {
+func (c *rangeStreamer) totalKeys(more bool) (int64, error) {
 	if !more {
 		return c.sent, nil
 	}

@@ -27,7 +27,7 @@ import (
 // shop.stores.example.org routes to the keyspace shop. A name inside a domain never routes to the default
 // keyspace, which the router does not manage.
 type router struct {
-	base *Server
+	defaultServer *Server
 	// domains are the keyspace domains, each with a leading dot. They are sorted longest first, because one
 	// domain may be nested in another. Without domains, no name routes to a keyspace.
 	domains []string
@@ -36,15 +36,15 @@ type router struct {
 
 	mu sync.RWMutex
 	// tenants caches the API of each keyspace that has been used, by its original ID (Keyspaces.Origin).
-	all map[state.KeyspaceID]*keyspaceAPI
+	tenants map[state.KeyspaceID]*tenantAPI
 
-	authorities *access.Authorities
+	clientCAs *access.CATracker
 }
 
 func newRouter(s *Server) *router {
-	r := &router{base: s, authorities: access.NewAuthorities(s.o.TrustsClientsOf), all: map[state.KeyspaceID]*keyspaceAPI{}}
+	r := &router{defaultServer: s, clientCAs: access.NewCATracker(s.opts.IsTrustedClientCA), tenants: map[state.KeyspaceID]*tenantAPI{}}
 	r.keyspacesService = admin.NewKeyspacesServer(s.adminOptions())
-	for _, domain := range s.o.KeyspaceDomains {
+	for _, domain := range s.opts.KeyspaceDomains {
 		r.domains = append(r.domains, "."+strings.Trim(domain, "."))
 	}
 	slices.SortFunc(r.domains, func(a, b string) int { return len(b) - len(a) })
@@ -53,29 +53,29 @@ func newRouter(s *Server) *router {
 
 // errHostMismatch rejects an RPC whose :authority selects a different keyspace than the server name of the
 // TLS handshake. HTTP/2 clients may reuse one connection for several host names.
-var errOtherHost = status.Error(codes.PermissionDenied, "the request addresses a different keyspace than the TLS server name of its connection")
+var errHostMismatch = status.Error(codes.PermissionDenied, "the request addresses a different keyspace than the TLS server name of its connection")
 
 // keyspaceName returns the name of the keyspace that an RPC addresses. isTenant is false for the default
 // keyspace.
-func (r *router) named(ctx context.Context) (name string, named bool, err error) {
+func (r *router) keyspaceName(ctx context.Context) (name string, isTenant bool, err error) {
 	if r == nil || len(r.domains) == 0 {
 		return "", false, nil
 	}
 	if host := metadata.ValueFromIncomingContext(ctx, ":authority"); len(host) > 0 {
-		name, named = r.nameIn(host[0])
+		name, isTenant = r.parseHost(host[0])
 	}
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
-			return name, named, r.checkHandshake(name, named, info.State.ServerName)
+			return name, isTenant, r.checkHandshake(name, isTenant, info.State.ServerName)
 		}
 	}
-	return name, named, nil
+	return name, isTenant, nil
 }
 
 // checkHandshake verifies that the TLS server name selects the same keyspace as the RPC.
-func (r *router) checkHandshake(name string, named bool, serverName string) error {
-	if handshakeName, in := r.nameIn(serverName); handshakeName != name || in != named {
-		return errOtherHost
+func (r *router) checkHandshake(name string, isTenant bool, serverName string) error {
+	if handshakeName, inDomain := r.parseHost(serverName); handshakeName != name || inDomain != isTenant {
+		return errHostMismatch
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func (r *router) checkHandshake(name string, named bool, serverName string) erro
 // parseHost returns the part of a host name that precedes the keyspace domain. inDomain is false if the host
 // name is outside all domains. The host name may include a port. Unusual spellings of a name inside a domain
 // are accepted so that they do not fall through to the default keyspace.
-func (r *router) nameIn(host string) (name string, in bool) {
+func (r *router) parseHost(host string) (name string, inDomain bool) {
 	host = strings.TrimLeft(host, "[")
 	if i := strings.IndexAny(host, ":]"); i >= 0 {
 		host = host[:i]
@@ -98,111 +98,111 @@ func (r *router) nameIn(host string) (name string, in bool) {
 }
 
 // find returns the API of the named keyspace, or nil if the keyspace is unknown to this member or not ready.
-func (r *router) find(name string) *keyspaceAPI {
-	k := r.base.o.Keyspaces.Find(name)
+func (r *router) find(name string) *tenantAPI {
+	k := r.defaultServer.opts.Keyspaces.Find(name)
 	if k == nil || !k.Ready() {
 		return nil
 	}
-	return r.of(k)
+	return r.getOrCreate(k)
 }
 
 // getOrCreate returns the API of a keyspace, creating it on first use.
-func (r *router) of(k *state.Keyspace) *keyspaceAPI {
-	origin := r.base.o.Keyspaces.Origin(k.ID())
+func (r *router) getOrCreate(k *state.Keyspace) *tenantAPI {
+	origin := r.defaultServer.opts.Keyspaces.Origin(k.ID())
 	r.mu.RLock()
-	api := r.all[origin]
+	api := r.tenants[origin]
 	r.mu.RUnlock()
 	if api != nil {
 		return api
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if api = r.all[origin]; api == nil {
-		for id, old := range r.all { // a full scan is fine, because keyspaces are rarely created or deleted
-			if old.server.b.Keyspace().Gone() {
-				delete(r.all, id)
+	if api = r.tenants[origin]; api == nil {
+		for id, old := range r.tenants { // a full scan is fine, because keyspaces are rarely created or deleted
+			if old.server.backend.Keyspace().IsDeleted() {
+				delete(r.tenants, id)
 			}
 		}
-		api = newKeyspaceAPI(r.base, k)
-		r.all[origin] = api
+		api = newTenantAPI(r.defaultServer, k)
+		r.tenants[origin] = api
 	}
 	return api
 }
 
 // rejectedCount returns how many requests and watchers the keyspace's limits have rejected. It does not
 // create an API for an unused keyspace.
-func (r *router) refused(k *state.Keyspace) uint64 {
+func (r *router) rejectedCount(k *state.Keyspace) uint64 {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	if api := r.all[r.base.o.Keyspaces.Origin(k.ID())]; api != nil {
-		return api.refused.Load()
+	if api := r.tenants[r.defaultServer.opts.Keyspaces.Origin(k.ID())]; api != nil {
+		return api.rejected.Load()
 	}
 	return 0
 }
 
 // await returns the API of the named keyspace. The keyspace may just have been created through another
 // member, so this member catches up before it reports that the keyspace does not exist.
-func (r *router) await(ctx context.Context, name string) (*keyspaceAPI, error) {
+func (r *router) await(ctx context.Context, name string) (*tenantAPI, error) {
 	if api := r.find(name); api != nil {
 		return api, nil
 	}
-	if err := mustStop(ctx); err != nil {
+	if err := suspendIfInline(ctx); err != nil {
 		return nil, err
 	}
-	if err := r.base.o.Keyspaces.Await(ctx, name); err != nil {
+	if err := r.defaultServer.opts.Keyspaces.AwaitKeyspace(ctx, name); err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
 	if api := r.find(name); api != nil {
 		return api, nil
 	}
-	if r.base.o.Keyspaces.Find(name) != nil {
+	if r.defaultServer.opts.Keyspaces.Find(name) != nil {
 		return nil, status.Errorf(codes.Unavailable, "keyspace %q is being imported", name)
 	}
 	return nil, status.Errorf(codes.NotFound, "keyspace %q not found", name)
 }
 
 // defaultKeyspaceOnlyMethods are the methods that change or reveal the cluster, which tenants may not call.
-var forDefaultOnly = map[string]bool{
+var defaultKeyspaceOnlyMethods = map[string]bool{
 	pb.Cluster_MemberAdd_FullMethodName: true, pb.Cluster_MemberRemove_FullMethodName: true,
 	pb.Cluster_MemberUpdate_FullMethodName: true, pb.Cluster_MemberPromote_FullMethodName: true,
 	pb.Maintenance_MoveLeader_FullMethodName: true, pb.Maintenance_Downgrade_FullMethodName: true,
 }
 
-func errDefaultOnly(method string) error {
+func errDefaultKeyspaceOnly(method string) error {
 	return status.Errorf(codes.PermissionDenied, "%s is for the default keyspace only", strings.TrimPrefix(method, "/"))
 }
 
 // RegisterService implements grpc.ServiceRegistrar. The transport never calls a tenant's services directly;
 // the Server of the default keyspace dispatches to them.
-func (a *keyspaceAPI) RegisterService(d *grpc.ServiceDesc, service any) {
+func (a *tenantAPI) RegisterService(d *grpc.ServiceDesc, service any) {
 	a.services[d.ServiceName] = service
 	for _, m := range d.Methods {
-		if name := "/" + d.ServiceName + "/" + m.MethodName; !forDefaultOnly[name] {
-			a.handlers[name] = bind(m.Handler, service)
+		if name := "/" + d.ServiceName + "/" + m.MethodName; !defaultKeyspaceOnlyMethods[name] {
+			a.handlers[name] = bindHandler(m.Handler, service)
 		}
 	}
 }
 
 // bindHandler extracts the handler of a unary method in the form that an interceptor receives.
-func bind(m grpc.MethodHandler, service any) (bound grpc.UnaryHandler) {
+func bindHandler(m grpc.MethodHandler, service any) (bound grpc.UnaryHandler) {
 	decode := func(any) error { return nil }
-	take := func(_ context.Context, _ any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	capture := func(_ context.Context, _ any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		bound = handler
 		return nil, nil
 	}
-	if _, err := m(service, context.Background(), decode, take); err != nil {
+	if _, err := m(service, context.Background(), decode, capture); err != nil {
 		panic(fmt.Sprintf("rpc: failed to bind method handler: %v", err)) // cannot happen with generated code
 	}
 	return bound
 }
 
 // streamService returns the tenant's implementation of the service that a streaming method belongs to.
-func (a *keyspaceAPI) service(method string) (any, error) {
+func (a *tenantAPI) streamService(method string) (any, error) {
 	if method == metastorepb.Keyspaces_Import_FullMethodName {
 		return a.router.keyspacesService.ForTenant(adminTenant{a}), nil
 	}
 	if s := a.services[strings.TrimPrefix(path.Dir(method), "/")]; s != nil {
 		return s, nil
 	}
-	return nil, errDefaultOnly(method)
+	return nil, errDefaultKeyspaceOnly(method)
 }

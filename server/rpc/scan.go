@@ -25,23 +25,23 @@ const (
 
 // checkScanLimit rejects a transaction that would block apply for too long. It must run before the proposal,
 // because a committed transaction has to be applied.
-func (s *Server) checkScanned(ctx context.Context, r *pb.TxnRequest) error {
-	if s.keyspace == nil {
+func (s *Server) checkScanLimit(ctx context.Context, r *pb.TxnRequest) error {
+	if s.tenant == nil {
 		return nil
 	}
-	k := s.b.Keyspace()
+	k := s.backend.Keyspace()
 	n := k.ScannedKeys(r)
 	if n <= maxScannedKeys {
 		return nil
 	}
-	if err := mustStop(ctx); err != nil { // the permission check visits every key of a lease
+	if err := suspendIfInline(ctx); err != nil { // the permission check visits every key of a lease
 		return err
 	}
-	by, err := s.identify(ctx)
+	identity, err := s.identify(ctx)
 	if err != nil {
 		return rpcerr.ToGRPC(err)
 	}
-	if k.Auth().CheckTxn(by, r, leaseKeys(k)) != nil {
+	if k.Auth().CheckTxn(identity, r, leaseKeys(k)) != nil {
 		return nil // apply will deny the request, and the caller must learn nothing about the keys
 	}
 	return status.Errorf(codes.InvalidArgument, "etcdserver: the ranges of a write transaction may cover at most %d keys, but these cover %d", maxScannedKeys, n)
@@ -49,17 +49,17 @@ func (s *Server) checkScanned(ctx context.Context, r *pb.TxnRequest) error {
 
 // rateLimitBytes returns the size of a request as the keyspace's rate limiter counts it (see
 // access.Policy.ReserveRequest).
-func (s *Server) requestBytes(r proto.Message) int {
+func (s *Server) rateLimitBytes(r proto.Message) int {
 	n := proto.Size(r)
 	switch t := r.(type) {
 	case *pb.TxnRequest:
-		if !txn.IsReadOnly(t) && requests.CheckTxn(t, s.o.MaxTxnOps) == nil {
-			n += scannedKeyBytes * int(s.b.Keyspace().ScannedKeys(t))
+		if !txn.IsReadOnly(t) && requests.CheckTxn(t, s.opts.MaxTxnOps) == nil {
+			n += scannedKeyBytes * int(s.backend.Keyspace().ScannedKeys(t))
 		}
 	case *pb.AuthUserAddRequest, *pb.AuthUserDeleteRequest, *pb.AuthUserChangePasswordRequest,
 		*pb.AuthUserGrantRoleRequest, *pb.AuthUserRevokeRoleRequest, *pb.AuthRoleAddRequest, *pb.AuthRoleDeleteRequest,
 		*pb.AuthRoleGrantPermissionRequest, *pb.AuthRoleRevokePermissionRequest:
-		n += s.b.Keyspace().Auth().SizeBytes() // an auth change copies all users and roles
+		n += s.backend.Keyspace().Auth().SizeBytes() // an auth change copies all users and roles
 	}
 	return n
 }

@@ -21,7 +21,7 @@ import (
 
 // A write transaction blocks all other commands while it scans keys, so a tenant may compare and read only a
 // limited number of them. Counts and deletes are not limited, because they need not visit each key.
-func TestTransactionsLookAtFewKeys(t *testing.T) {
+func TestTxnScanLimit(t *testing.T) {
 	b := newMember(t, watch.Options{})
 	s, err := New(b, Options{Keyspaces: withInfo{oneKeyspace{b: b}, &state.KeyspaceInfo{}}, KeyspaceDomains: []string{"example.org"}})
 	if err != nil {
@@ -83,10 +83,10 @@ type withInfo struct {
 	info *state.KeyspaceInfo
 }
 
-func (w withInfo) In(*state.Keyspace) Backend { return withSettings{w.b, w.info} }
+func (w withInfo) BackendFor(*state.Keyspace) Backend { return withSettings{w.b, w.info} }
 
 // The keys that a write scans, and the size of its response, count toward its keyspace's rate limit.
-func TestKeyspacesPayForReadsOfWrites(t *testing.T) {
+func TestTxnReadsCountTowardRateLimit(t *testing.T) {
 	b := newMember(t, watch.Options{})
 	slow := &state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 1}}
 	s, err := New(b, Options{Keyspaces: withInfo{oneKeyspace{b: b}, slow}, KeyspaceDomains: []string{"example.org"}})
@@ -96,7 +96,7 @@ func TestKeyspacesPayForReadsOfWrites(t *testing.T) {
 	s.Register(grpc.NewServer())
 	call := func(ctx context.Context, method string, r proto.Message) {
 		t.Helper()
-		if _, err := s.unary(ctx, r, &grpc.UnaryServerInfo{FullMethod: method}, func(ctx context.Context, r any) (any, error) {
+		if _, err := s.unaryInterceptor(ctx, r, &grpc.UnaryServerInfo{FullMethod: method}, func(ctx context.Context, r any) (any, error) {
 			return (&kvServer{Server: s}).Put(ctx, r.(*pb.PutRequest))
 		}); err != nil {
 			t.Fatal(err)
@@ -110,12 +110,12 @@ func TestKeyspacesPayForReadsOfWrites(t *testing.T) {
 	txn := &pb.TxnRequest{Compare: []*pb.Compare{{Key: []byte("k"), RangeEnd: []byte("l")}}, Success: []*pb.RequestOp{
 		{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("k")}}},
 	}}
-	if got, want := a.server.requestBytes(txn), proto.Size(txn)+keys*scannedKeyBytes; got != want {
+	if got, want := a.server.rateLimitBytes(txn), proto.Size(txn)+keys*scannedKeyBytes; got != want {
 		t.Errorf("a transaction that compares %d keys counts as %d bytes, want %d", keys, got, want)
 	}
 	ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(":authority", "a.example.org"))
 	call(ctx, pb.KV_DeleteRange_FullMethodName, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true})
-	if debt := a.rules().Debt(); debt < 29*time.Second {
+	if debt := a.policy().ResponseDelay(); debt < 29*time.Second {
 		t.Errorf("after an answer with %d values of %d bytes, a list waits for %v", keys, access.RequestUnitBytes, debt)
 	}
 }

@@ -25,7 +25,7 @@ import (
 
 // maxInFlightProposalBytes limits the total size of large proposals handed to the replica at a time. More
 // would not increase write throughput, and would delay small proposals.
-const handedOnBytes = 16 << 20
+const maxInFlightProposalBytes = 16 << 20
 
 // Server serves the clients of one keyspace.
 type Server struct {
@@ -33,63 +33,63 @@ type Server struct {
 	// tenantAPI.httpHandler).
 	*httpapi.Endpoints
 
-	b       Backend
-	o       Options
-	metrics *metrics
-	calls   *callmetrics.Calls
-	codec   *codec.Codec
-	barrier barrier
-	methods *callmetrics.Methods
-	leader  leaderMonitor
+	backend        Backend
+	opts           Options
+	metrics        *metrics
+	requestMetrics *callmetrics.Requests
+	codec          *codec.Codec
+	readBatcher    readBatcher
+	grpcMetrics    *callmetrics.Methods
+	leaderMonitor  leaderMonitor
 	// now is the clock used for JWTs.
 	now func() time.Time
 	// defragLock is held while a defragmentation runs.
-	defragmenting chan struct{}
-	health        *health.Server
-	checks        httpapi.CheckMetrics
+	defragLock         chan struct{}
+	health             *health.Server
+	healthCheckMetrics httpapi.CheckMetrics
 	// snapshotSlots limits the concurrent Snapshot RPCs.
-	snapshots chan struct{}
+	snapshotSlots chan struct{}
 	// hashLock is held while this keyspace is being hashed. hashSlots is shared by all keyspaces and limits
 	// the concurrent hashes on the member.
-	hashing, hashes chan struct{}
+	hashLock, hashSlots chan struct{}
 	// changesReadSlots limits the concurrent change feed reads.
-	changesReads chan struct{}
+	changesReadSlots chan struct{}
 	// requestBudget and responseBudget bound the memory of RPCs across all keyspaces.
-	requests, responses *budget.Budget
-	passwords           passwords
+	requestBudget, responseBudget *budget.Budget
+	passwordLimiter               passwordLimiter
 
 	// router is set only on the default keyspace's Server, and only if tenant keyspaces are enabled. tenant
 	// is set only on a tenant's Server.
-	router   *router
-	keyspace *keyspaceAPI
+	router *router
+	tenant *tenantAPI
 }
 
 // New creates the Server of the default keyspace. It registers metrics, so each Server needs its own
 // registry.
 func New(b Backend, o Options) (*Server, error) {
 	s := &Server{
-		b: b, o: o.withDefaults(), now: time.Now, health: health.NewServer(), codec: codec.New(), passwords: newPasswords(),
-		checks: httpapi.NewCheckMetrics(), calls: callmetrics.NewCalls(), methods: callmetrics.NewMethods(o.Histograms),
-		defragmenting: make(chan struct{}, 1), snapshots: make(chan struct{}, maxSnapshots),
-		hashing: make(chan struct{}, 1), hashes: make(chan struct{}, maxHashes), changesReads: make(chan struct{}, maxChangesReads),
+		backend: b, opts: o.withDefaults(), now: time.Now, health: health.NewServer(), codec: codec.New(), passwordLimiter: newPasswordLimiter(),
+		healthCheckMetrics: httpapi.NewCheckMetrics(), requestMetrics: callmetrics.NewRequests(), grpcMetrics: callmetrics.NewMethods(o.Histograms),
+		defragLock: make(chan struct{}, 1), snapshotSlots: make(chan struct{}, maxSnapshots),
+		hashLock: make(chan struct{}, 1), hashSlots: make(chan struct{}, maxHashes), changesReadSlots: make(chan struct{}, maxChangesReads),
 	}
-	s.requests = budget.New(min(s.o.RequestsBytes, max(handedOnBytes, 4*int64(s.o.MaxRequestBytes))), s.o.RequestsBytes, nil)
-	s.responses = budget.New(s.o.ResponsesBytes, s.o.ResponsesBytes, s.served)
-	s.leader, s.barrier.s = leaderMonitor{b: b, patience: s.o.LeaderLossTimeout}, s
-	s.metrics, s.Endpoints = &metrics{s: s}, s.newEndpoints(s.o.Registry)
-	if err := s.o.Registry.Register(s.metrics); err != nil {
+	s.requestBudget = budget.New(min(s.opts.RequestBudgetBytes, max(maxInFlightProposalBytes, 4*int64(s.opts.MaxRequestBytes))), s.opts.RequestBudgetBytes, nil)
+	s.responseBudget = budget.New(s.opts.ResponseBudgetBytes, s.opts.ResponseBudgetBytes, s.activity)
+	s.leaderMonitor, s.readBatcher.s = leaderMonitor{backend: b, timeout: s.opts.LeaderLossTimeout}, s
+	s.metrics, s.Endpoints = &metrics{s: s}, s.newEndpoints(s.opts.Registry)
+	if err := s.opts.Registry.Register(s.metrics); err != nil {
 		return nil, fmt.Errorf("register store metrics: %w", err)
 	}
-	if err := s.methods.Register(s.o.Registry); err != nil {
+	if err := s.grpcMetrics.Register(s.opts.Registry); err != nil {
 		return nil, fmt.Errorf("register gRPC metrics: %w", err)
 	}
-	if err := s.calls.Register(s.o.Registry); err != nil {
+	if err := s.requestMetrics.Register(s.opts.Registry); err != nil {
 		return nil, fmt.Errorf("register request metrics: %w", err)
 	}
-	if err := s.checks.Register(s.o.Registry); err != nil {
+	if err := s.healthCheckMetrics.Register(s.opts.Registry); err != nil {
 		return nil, fmt.Errorf("register health check metrics: %w", err)
 	}
-	if s.o.Keyspaces != nil {
+	if s.opts.Keyspaces != nil {
 		s.router = newRouter(s)
 	}
 	s.setServing(true, "")
@@ -102,17 +102,17 @@ func (s *Server) TransportOptions(c credentials.TransportCredentials) grpcserver
 	return grpcserver.Options{
 		Credentials:          c,
 		Codec:                s.codec,
-		MaxReceiveBytes:      s.o.MaxRequestBytes + requestOverheadBytes,
-		MaxConcurrentStreams: s.o.MaxConcurrentStreams,
-		Enforcement:          keepalive.EnforcementPolicy{MinTime: s.o.KeepAliveMinTime},
-		Keepalive:            keepalive.ServerParameters{Time: s.o.KeepAliveInterval, Timeout: s.o.KeepAliveTimeout},
-		AtOnceBytes:          budget.FreeBytes,
-		UnreadBytes:          s.o.ResponsesBytes / 4,
-		AtOnce:               s.inlineMethods(),
-		TimedStreams:         []string{pb.KV_RangeStream_FullMethodName},
-		Unary:                s.unary,
+		MaxReceiveBytes:      s.opts.MaxRequestBytes + requestOverheadBytes,
+		MaxConcurrentStreams: s.opts.MaxConcurrentStreams,
+		Enforcement:          keepalive.EnforcementPolicy{MinTime: s.opts.KeepAliveMinTime},
+		Keepalive:            keepalive.ServerParameters{Time: s.opts.KeepAliveInterval, Timeout: s.opts.KeepAliveTimeout},
+		MaxInlineBytes:       budget.ExemptBytes,
+		MaxUnreservedBytes:   s.opts.ResponseBudgetBytes / 4,
+		InlineHandlers:       s.inlineMethods(),
+		SendTimeoutStreams:   []string{pb.KV_RangeStream_FullMethodName},
+		Unary:                s.unaryInterceptor,
 		Stream: func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-			return s.methods.CountStream(srv, ss, info.FullMethod, func(srv any, ss grpc.ServerStream) error { return s.stream(srv, ss, info, next) })
+			return s.grpcMetrics.CountStream(srv, ss, info.FullMethod, func(srv any, ss grpc.ServerStream) error { return s.streamInterceptor(srv, ss, info, next) })
 		},
 	}
 }
@@ -125,17 +125,17 @@ type Registrar interface {
 
 // Register registers all services with g.
 func (s *Server) Register(g Registrar) {
-	s.registerForKeyspace(g)
+	s.registerKeyspaceServices(g)
 	metastorepb.RegisterUpgradesServer(g, admin.NewUpgradesServer(s.adminOptions()))
 	if s.router != nil {
 		metastorepb.RegisterKeyspacesServer(g, s.router.keyspacesService)
 		metastorepb.RegisterGroupsServer(g, admin.NewGroupsServer(s.adminOptions()))
 	}
-	s.methods.Add(g.GetServiceInfo())
+	s.grpcMetrics.Add(g.GetServiceInfo())
 }
 
 // registerKeyspaceServices registers the services that every keyspace offers.
-func (s *Server) registerForKeyspace(g grpc.ServiceRegistrar) {
+func (s *Server) registerKeyspaceServices(g grpc.ServiceRegistrar) {
 	pb.RegisterKVServer(g, &kvServer{Server: s})
 	pb.RegisterWatchServer(g, &watchServer{Server: s})
 	pb.RegisterLeaseServer(g, &leaseServer{Server: s})
@@ -150,7 +150,7 @@ func (s *Server) registerForKeyspace(g grpc.ServiceRegistrar) {
 
 // header returns a response header without a revision.
 func (s *Server) header() *pb.ResponseHeader {
-	st := s.b.Status()
+	st := s.backend.Status()
 	return &pb.ResponseHeader{ClusterId: st.ClusterID, MemberId: st.ID, RaftTerm: st.Term}
 }
 
@@ -162,7 +162,7 @@ func (s *Server) headerAt(rev int64) *pb.ResponseHeader {
 }
 
 // fillHeader sets the cluster ID, member ID and Raft term, which the state machine does not know.
-func (s *Server) complete(h *pb.ResponseHeader) {
-	st := s.b.Status()
+func (s *Server) fillHeader(h *pb.ResponseHeader) {
+	st := s.backend.Status()
 	h.ClusterId, h.MemberId, h.RaftTerm = st.ClusterID, st.ID, st.Term
 }

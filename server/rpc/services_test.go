@@ -217,7 +217,7 @@ func TestMetrics(t *testing.T) {
 }
 
 // A canceled RPC is counted as handled, even if it ran inline.
-func TestMetricsOfCallsGivenUp(t *testing.T) {
+func TestMetricsOfCanceledRPCs(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	hold := make(chan struct{})
 	defer close(hold)
@@ -238,7 +238,7 @@ func TestMetricsOfCallsGivenUp(t *testing.T) {
 }
 
 // A lease gets at least the minimum TTL, and the response reports it.
-func TestShortestLease(t *testing.T) {
+func TestMinLeaseTTL(t *testing.T) {
 	s := serve(t, Options{MinLeaseSeconds: 2}, watch.Options{})
 	for asked, want := range map[int64]int64{-1: 2, 0: 2, 1: 2, 2: 2, 3: 3} {
 		r, err := pb.NewLeaseClient(s.conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: asked})

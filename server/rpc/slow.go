@@ -16,14 +16,14 @@ import (
 
 // recordCall records the metrics of a finished unary RPC and reports whether it should be logged. Slow RPCs
 // are logged as warnings, and all others at debug level.
-func (s *Server) ended(method *callmetrics.Method, took time.Duration, err error) (logged bool) {
+func (s *Server) recordCall(method *callmetrics.Method, took time.Duration, err error) (shouldLog bool) {
 	method.Sent.Inc()
-	method.Ended(took, err)
-	return s.o.Logger.Enabled(context.Background(), s.levelOf(took))
+	method.ObserveHandled(took, err)
+	return s.opts.Logger.Enabled(context.Background(), s.logLevelFor(took))
 }
 
-func (s *Server) levelOf(took time.Duration) slog.Level {
-	if took > s.o.WarnRequestAfter {
+func (s *Server) logLevelFor(took time.Duration) slog.Level {
+	if took > s.opts.WarnRequestAfter {
 		return slog.LevelWarn
 	}
 	return slog.LevelDebug
@@ -35,16 +35,16 @@ func (c *unaryCall) log(resp any, took time.Duration) {
 	if p, ok := peer.FromContext(c.Context); ok {
 		remote = p.Addr.String()
 	}
-	requests, requestBytes := measure(c.request)
-	responses, responseBytes := measure(resp)
-	c.s.o.Logger.Log(c.Context, c.s.levelOf(took), "request stats",
-		"start time", c.begin, "time spent", took, "remote", remote,
+	requests, requestBytes := messageStats(c.request)
+	responses, responseBytes := messageStats(resp)
+	c.s.opts.Logger.Log(c.Context, c.s.logLevelFor(took), "request stats",
+		"start time", c.startTime, "time spent", took, "remote", remote,
 		"response type", c.header.method.Name, "request count", requests, "request size", requestBytes,
-		"response count", responses, "response size", responseBytes+c.more.SizeBytes(), "request content", summary(c.header.method.Name, c.request))
+		"response count", responses, "response size", responseBytes+c.extraKVs.SizeBytes(), "request content", summarizeRequest(c.header.method.Name, c.request))
 }
 
 // messageStats returns the number of keys in a message and its encoded size.
-func measure(m any) (count int64, sizeBytes int) {
+func messageStats(m any) (count int64, sizeBytes int) {
 	msg, ok := m.(proto.Message)
 	if !ok || !msg.ProtoReflect().IsValid() {
 		return 0, 0
@@ -63,15 +63,15 @@ func measure(m any) (count int64, sizeBytes int) {
 }
 
 // summarizeRequest formats the method and keys of a request for the log.
-func summary(method string, req any) string {
+func summarizeRequest(method string, req any) string {
 	name := path.Base(method)
 	switch t := req.(type) {
 	case *pb.RangeRequest:
-		return name + " key:" + quote(t.GetKey()) + " range_end:" + quote(t.GetRangeEnd())
+		return name + " key:" + quoteKey(t.GetKey()) + " range_end:" + quoteKey(t.GetRangeEnd())
 	case *pb.PutRequest:
-		return name + " key:" + quote(t.GetKey())
+		return name + " key:" + quoteKey(t.GetKey())
 	case *pb.DeleteRangeRequest:
-		return name + " key:" + quote(t.GetKey()) + " range_end:" + quote(t.GetRangeEnd())
+		return name + " key:" + quoteKey(t.GetKey()) + " range_end:" + quoteKey(t.GetRangeEnd())
 	}
 	return name
 }
@@ -79,7 +79,7 @@ func summary(method string, req any) string {
 // maxLoggedKeyBytes is the length at which keys are truncated in the log.
 const maxLoggedKeyBytes = 256
 
-func quote(key []byte) string {
+func quoteKey(key []byte) string {
 	if len(key) > maxLoggedKeyBytes {
 		return strconv.Quote(string(key[:maxLoggedKeyBytes])) + "..."
 	}

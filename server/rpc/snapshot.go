@@ -33,16 +33,16 @@ const (
 var errSnapshotEngineClosed = status.Error(codes.Unavailable, "snapshot canceled: the member is stopping, or has replaced its data with a Raft snapshot; retry")
 
 // snapshotCPUShare is the fraction of one core that a snapshot may use while other requests are being served.
-const snapshotShare = 0.2
+const snapshotCPUShare = 0.2
 
 // Snapshot streams the state of this member as an etcd database file.
 func (s *maintenanceServer) Snapshot(r *pb.SnapshotRequest, stream grpc.ServerStreamingServer[pb.SnapshotResponse]) error {
-	ctx := rememberCaller(stream.Context())
-	if err := s.allowCall(ctx, r); err != nil {
+	ctx := withCallerCache(stream.Context())
+	if err := s.authorizeRequest(ctx, r); err != nil {
 		return err
 	}
 	version := s.storageVersion()
-	return s.sendSnapshot(ctx, s.snapshots, func() error { return s.allowCall(ctx, r) }, func(chunk []byte, remaining int64) error {
+	return s.sendSnapshot(ctx, s.snapshotSlots, func() error { return s.authorizeRequest(ctx, r) }, func(chunk []byte, remaining int64) error {
 		return stream.Send(&pb.SnapshotResponse{RemainingBytes: uint64(remaining), Blob: chunk, Version: version})
 	})
 }
@@ -59,8 +59,8 @@ func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck 
 	if err := recheck(); err != nil {
 		return err
 	}
-	defer func(begin time.Time) { s.calls.Snapshot.Observe(time.Since(begin).Seconds()) }(time.Now())
-	k := s.b.Keyspace()
+	defer func(begin time.Time) { s.requestMetrics.Snapshot.Observe(time.Since(begin).Seconds()) }(time.Now())
+	k := s.backend.Keyspace()
 	err := k.RetryWhileDeleting(ctx, func() error {
 		view, err := k.Snapshot()
 		if err != nil {
@@ -68,11 +68,11 @@ func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck 
 		}
 		defer func() { _ = view.Close() }() // the view is read-only, so a failed Close loses nothing
 		return s.superviseSnapshot(ctx, func(ctx context.Context, progress func()) error {
-			snapshot, err := etcdsnap.Prepare(ctx, view, pace.New(snapshotShare, s.served))
+			snapshot, err := etcdsnap.Prepare(ctx, view, pace.New(snapshotCPUShare, s.activity))
 			if err != nil {
 				return err
 			}
-			s.o.Logger.Info("sending snapshot to client", "bytes", snapshot.SizeBytes())
+			s.opts.Logger.Info("sending snapshot to client", "bytes", snapshot.SizeBytes())
 			setSnapshotHeader(ctx, snapshot.Contents())
 			return snapshot.Stream(ctx, func(chunk []byte, remaining int64) error {
 				if err := ctx.Err(); err != nil {
@@ -102,7 +102,7 @@ func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck 
 func (s *Server) superviseSnapshot(ctx context.Context, stream func(ctx context.Context, progress func()) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	limit := newRetentionLimit(s.o.QuotaBytes, s.memberSize())
+	limit := newRetentionLimit(s.opts.QuotaBytes, s.memberSize())
 	idle := time.NewTimer(snapshotIdleTimeout)
 	idle.Stop()
 	defer idle.Stop()
@@ -118,7 +118,7 @@ func (s *Server) superviseSnapshot(ctx context.Context, stream func(ctx context.
 			return status.Errorf(codes.DeadlineExceeded, "snapshot canceled: the client has not read any data for %v", snapshotIdleTimeout)
 		case <-tick.C:
 			if err := limit.check(s.memberSize()); err != nil {
-				s.o.Logger.Warn("canceled snapshot stream to client", "error", err)
+				s.opts.Logger.Warn("canceled snapshot stream to client", "error", err)
 				return err
 			}
 		}
@@ -127,10 +127,10 @@ func (s *Server) superviseSnapshot(ctx context.Context, stream func(ctx context.
 
 // memberSize returns the total size of all engines on this member, which only the default keyspace reports.
 func (s *Server) memberSize() engine.Size {
-	if s.keyspace != nil {
-		s = s.keyspace.router.base
+	if s.tenant != nil {
+		s = s.tenant.router.defaultServer
 	}
-	return s.b.Keyspace().Size()
+	return s.backend.Keyspace().Size()
 }
 
 // headerSnapshot describes a snapshot before it is sent: its revision, its compaction revision, and the
@@ -145,6 +145,6 @@ func setSnapshotHeader(ctx context.Context, c etcdsnap.Contents) {
 
 // activity returns a counter that grows with every client message and every applied entry. Background work is
 // paced while the counter changes.
-func (s *Server) served() uint64 {
-	return s.codec.Received.Load() + s.b.Status().Applied
+func (s *Server) activity() uint64 {
+	return s.codec.Received.Load() + s.backend.Status().Applied
 }

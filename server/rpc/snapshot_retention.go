@@ -12,7 +12,7 @@ import (
 // unused space of an engine varies by that much without any snapshot, and a store at its quota must still be
 // able to send one.
 const (
-	retentionShare    = 32
+	retentionDivisor  = 32
 	minRetentionBytes = 4 << 20
 )
 
@@ -39,11 +39,11 @@ func newRetentionLimit(quotaBytes int64, size engine.Size) *retentionLimit {
 // exceeds the remaining quota. A single snapshot can thus use half of the free quota, and of several
 // snapshots the oldest is canceled first.
 func (l *retentionLimit) check(size engine.Size) error {
-	unused := size.TotalBytes - size.UsedBytes
-	l.lowestUnusedBytes = min(l.lowestUnusedBytes, unused)
-	retained := unused - l.lowestUnusedBytes
+	reusable := size.TotalBytes - size.UsedBytes
+	l.lowestUnusedBytes = min(l.lowestUnusedBytes, reusable)
+	retained := reusable - l.lowestUnusedBytes
 	counted := min(retained, size.CountedBytes()-size.UsedBytes)
-	if counted <= max(l.quotaBytes-size.CountedBytes(), size.UsedBytes/retentionShare, minRetentionBytes) {
+	if counted <= max(l.quotaBytes-size.CountedBytes(), size.UsedBytes/retentionDivisor, minRetentionBytes) {
 		return nil
 	}
 	return status.Errorf(codes.ResourceExhausted,

@@ -147,7 +147,7 @@ type oneKeyspace struct {
 func (o oneKeyspace) Find(string) *state.Keyspace                  { return o.b.Keyspace() }
 func (o oneKeyspace) Origin(id state.KeyspaceID) state.KeyspaceID  { return id }
 func (o oneKeyspace) InfoOf(k *state.Keyspace) *state.KeyspaceInfo { return k.Info() }
-func (o oneKeyspace) In(*state.Keyspace) Backend                   { return o.b }
+func (o oneKeyspace) BackendFor(*state.Keyspace) Backend           { return o.b }
 
 // exported is the stream of an Export.
 type exported struct {
@@ -164,14 +164,14 @@ func (e *exported) Send(r *metastorepb.KeyspaceExportResponse) error {
 }
 
 // Cluster backups wait neither for a tenant's own snapshots nor for each other.
-func TestExportBesideSnapshots(t *testing.T) {
+func TestExportDoesNotWaitForSnapshots(t *testing.T) {
 	b := newMember(t, watch.Options{})
 	s, err := New(b, Options{Keyspaces: oneKeyspace{b: b}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.router.find("a").server.snapshots <- struct{}{} // its client reads slowly
-	s.router.find("a").exports <- struct{}{}          // and so does another backup
+	s.router.find("a").server.snapshotSlots <- struct{}{} // its client reads slowly
+	s.router.find("a").exportSlots <- struct{}{}          // and so does another backup
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	to := &exported{ctx: ctx}

@@ -31,36 +31,36 @@ type watchStream = grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse]
 
 // replayCPUShare is the fraction of one core that replaying history for unsynced watchers may use while other
 // requests are being served.
-const replayShare = 0.05
+const replayCPUShare = 0.05
 
 // Watch sends responses on the handler's goroutine. A second goroutine reads the requests and exits when the
 // RPC ends.
 func (s *watchServer) Watch(stream watchStream) error {
-	ctx, cancel := context.WithCancelCause(rememberCaller(stream.Context()))
+	ctx, cancel := context.WithCancelCause(withCallerCache(stream.Context()))
 	defer cancel(nil)
-	events := s.b.Hub().NewStream()
+	events := s.backend.Hub().NewStream()
 	go func() {
 		// A client that has closed its send side still receives events.
-		if err := s.receiveWatches(ctx, stream, events); err != nil {
+		if err := s.receiveWatchRequests(ctx, stream, events); err != nil {
 			cancel(err)
 		}
 	}()
-	sender := &watchSender{watchServer: s, watches: events, rights: watchRights{s: s, ctx: ctx}, stream: stream, events: codec.Events{Header: new(pb.ResponseHeader)}}
-	err := events.Run(ctx, pace.New(replayShare, s.served), sender.send)
+	sender := &watchSender{watchServer: s, watches: events, authorizer: watchAuthorizer{s: s, ctx: ctx}, stream: stream, events: codec.Events{Header: new(pb.ResponseHeader)}}
+	err := events.Run(ctx, pace.New(replayCPUShare, s.activity), sender.send)
 	switch {
 	case ctx.Err() != nil:
-		return watchEnd(context.Cause(ctx))
+		return watchEndError(context.Cause(ctx))
 	case errors.Is(err, watch.ErrClosed):
 		return rpctypes.ErrGRPCStopped
 	}
 	if _, ok := status.FromError(err); ok {
 		return err // a transport error
 	}
-	s.o.Logger.Error("watch stream failed", "error", err)
+	s.opts.Logger.Error("watch stream failed", "error", err)
 	return status.Error(codes.Internal, err.Error())
 }
 
-func watchEnd(cause error) error {
+func watchEndError(cause error) error {
 	if errors.Is(cause, context.Canceled) {
 		return rpctypes.ErrGRPCWatchCanceled
 	}
@@ -71,14 +71,14 @@ func watchEnd(cause error) error {
 }
 
 // receiveWatchRequests forwards the client's requests to events until the client closes its send side.
-func (s *watchServer) receiveWatches(ctx context.Context, stream watchStream, events *watch.Stream) error {
+func (s *watchServer) receiveWatchRequests(ctx context.Context, stream watchStream, events *watch.Stream) error {
 	for {
 		req, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {
-			s.calls.StreamEnded(ctx, "receive", "watch", err)
+			s.requestMetrics.ObserveStreamError(ctx, "receive", "watch", err)
 			return err
 		}
 		switch r := req.RequestUnion.(type) {
@@ -99,13 +99,13 @@ func (s *watchServer) receiveWatches(ctx context.Context, stream watchStream, ev
 // check when users or roles change.
 func (s *watchServer) createWatch(ctx context.Context, events *watch.Stream, r *pb.WatchCreateRequest) error {
 	if r.GetStartRevision() < 0 {
-		return events.Refuse(ctx, rpctypes.ErrCompacted)
+		return events.Reject(ctx, rpctypes.ErrCompacted)
 	}
-	if _, err := s.allowRange(ctx, firstKey(r.GetKey()), r.GetRangeEnd()); err != nil {
-		return events.Refuse(ctx, err)
+	if _, err := s.authorizeRange(ctx, watchStartKey(r.GetKey()), r.GetRangeEnd()); err != nil {
+		return events.Reject(ctx, err)
 	}
-	if !s.keyspace.mayWatch() {
-		return events.Refuse(ctx, rpctypes.ErrGRPCRequestTooManyRequests)
+	if !s.tenant.admitWatcher() {
+		return events.Reject(ctx, rpctypes.ErrGRPCRequestTooManyRequests)
 	}
 	req := watch.Request{
 		ID: r.GetWatchId(), Key: r.GetKey(), End: r.GetRangeEnd(), StartRevision: r.GetStartRevision(),
@@ -125,30 +125,30 @@ func (s *watchServer) createWatch(ctx context.Context, events *watch.Stream, r *
 // watchSender sends the responses of a stream, one at a time.
 type watchSender struct {
 	*watchServer
-	watches *watch.Stream
-	stream  watchStream
-	rights  watchRights
-	events  codec.Events // reused for every response
+	watches    *watch.Stream
+	stream     watchStream
+	authorizer watchAuthorizer
+	events     codec.Events // reused for every response
 }
 
 func (s *watchSender) send(r watch.Response) error {
-	if err := s.rights.check(r); errors.Is(err, errUnknownCaller) {
+	if err := s.authorizer.check(r); errors.Is(err, errReauthenticate) {
 		return err
 	} else if err != nil {
-		s.watches.End(r.Watcher)
+		s.watches.Drop(r.Watcher)
 		r = watch.Response{WatchID: r.WatchID, Revision: r.Revision, Created: r.Created, Canceled: true, Err: err}
 	}
 	begin := time.Now()
 	err := s.sendResponse(r)
-	s.calls.StreamEnded(s.stream.Context(), "send", "watch", err)
-	s.calls.WatchSent(r, time.Since(begin))
+	s.requestMetrics.ObserveStreamError(s.stream.Context(), "send", "watch", err)
+	s.requestMetrics.ObserveWatchSend(r, time.Since(begin))
 	return err
 }
 
 func (s *watchSender) sendResponse(r watch.Response) error {
 	if e := &s.events; len(r.Parts) > 0 && !r.Fragment {
 		e.Header.Revision, e.WatchID, e.Parts = r.Revision, r.WatchID, r.Parts
-		s.complete(e.Header)
+		s.fillHeader(e.Header)
 		err := s.stream.SendMsg(e)
 		e.Release()
 		return err
@@ -164,7 +164,7 @@ func (s *watchSender) sendResponse(r watch.Response) error {
 		resp.Header.Revision = 0 // as in etcd, which sets no cancel reason either
 	}
 	if r.Fragment {
-		return sendFragments(resp, s.o.MaxRequestBytes+requestOverheadBytes, s.stream.Send)
+		return sendFragments(resp, s.opts.MaxRequestBytes+requestOverheadBytes, s.stream.Send)
 	}
 	return s.stream.Send(resp)
 }
@@ -181,7 +181,7 @@ func sendFragments(r *pb.WatchResponse, limit int, send func(*pb.WatchResponse) 
 		CompactRevision: r.CompactRevision, CancelReason: r.CancelReason, Fragment: true,
 	})
 	for len(events) > 0 {
-		n := fitting(events, limit-empty)
+		n := countFittingEvents(events, limit-empty)
 		part := &pb.WatchResponse{
 			Header: r.Header, WatchId: r.WatchId, Created: r.Created, Canceled: r.Canceled,
 			CompactRevision: r.CompactRevision, CancelReason: r.CancelReason,
@@ -197,7 +197,7 @@ func sendFragments(r *pb.WatchResponse, limit int, send func(*pb.WatchResponse) 
 
 // countFittingEvents returns how many leading events fit into less than limit bytes of a response, but at
 // least one.
-func fitting(events []*mvccpb.Event, limit int) int {
+func countFittingEvents(events []*mvccpb.Event, limit int) int {
 	size := 0
 	for i, ev := range events {
 		size += 1 + protowire.SizeBytes(proto.Size(ev)) // events are field 11, whose tag takes one byte

@@ -47,7 +47,7 @@ type rawWatch struct {
 	pb.Watch_WatchClient
 }
 
-func openWatch(t *testing.T, ctx context.Context, s *served) rawWatch {
+func openWatch(t *testing.T, ctx context.Context, s *testServer) rawWatch {
 	t.Helper()
 	return rawWatch{t, must[pb.Watch_WatchClient](t)(pb.NewWatchClient(s.conn).Watch(ctx))}
 }
@@ -276,7 +276,7 @@ func TestWatchEndsWithTheServer(t *testing.T) {
 }
 
 // A watcher is canceled before its next event once its user loses read permission. The stream stays open.
-func TestWatchEndsWithItsRight(t *testing.T) {
+func TestWatchCanceledOnPermissionLoss(t *testing.T) {
 	a := serveAuthed(t, auth.Scheme{})
 	root := a.as(t, "root", "top-secret")
 	put := func(key string) {
@@ -339,7 +339,7 @@ func TestWatchEndsWithItsRight(t *testing.T) {
 
 // When authentication is enabled, a stream without a user ends. Its client may have a name and password, and
 // can resume with them.
-func TestWatchOfNobodyEnds(t *testing.T) {
+func TestAnonymousWatchEndsOnAuthEnable(t *testing.T) {
 	a := serveAuthed(t, auth.Scheme{})
 	if err := failure(a.auth.AuthDisable(a.as(t, "root", "top-secret"), &pb.AuthDisableRequest{})); err != nil {
 		t.Fatal(err)

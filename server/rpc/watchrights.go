@@ -15,16 +15,16 @@ import (
 
 // watchAuthorizer rechecks the permissions of a stream's watchers after users or roles change. Only the
 // goroutine that sends the stream's responses may use it.
-type watchRights struct {
+type watchAuthorizer struct {
 	s   *watchServer
 	ctx context.Context
 	// identity is the caller as identified at the auth version identifiedAt.
-	by    auth.Identity
-	known usersAt
+	identity     auth.Identity
+	identifiedAt authVersion
 }
 
 // authVersion identifies one version of a keyspace's users and roles.
-type usersAt struct {
+type authVersion struct {
 	keyspace state.KeyspaceID
 	revision uint64
 }
@@ -32,50 +32,50 @@ type usersAt struct {
 // errReauthenticate ends a stream whose caller can no longer be identified, for example after authentication
 // was enabled or a password changed. Clients reconnect with their current credentials and resume their
 // watches.
-var errUnknownCaller = status.Error(codes.Unavailable, "etcdserver: users have changed since the watch was created; authenticate again")
+var errReauthenticate = status.Error(codes.Unavailable, "etcdserver: users have changed since the watch was created; authenticate again")
 
 // check returns an error if the client may no longer receive the response. errReauthenticate ends the whole
 // stream; any other error cancels only that watcher.
-func (w *watchRights) check(r watch.Response) error {
+func (w *watchAuthorizer) check(r watch.Response) error {
 	if r.Watcher == nil {
 		return nil
 	}
 	for {
-		k := w.s.b.Keyspace()
+		k := w.s.backend.Keyspace()
 		users := k.Auth()
-		now := usersAt{k.ID(), users.Revision()}
-		if !users.Enabled() || r.Watcher.Note == now {
+		now := authVersion{k.ID(), users.Revision()}
+		if !users.Enabled() || r.Watcher.UserData == now {
 			return nil
 		}
-		if w.known != now {
-			by, err := w.s.identify(w.ctx)
-			if err != nil || by.User == "" {
-				return errUnknownCaller
+		if w.identifiedAt != now {
+			identity, err := w.s.identify(w.ctx)
+			if err != nil || identity.User == "" {
+				return errReauthenticate
 			}
-			w.by, w.known = by, now
+			w.identity, w.identifiedAt = identity, now
 		}
 		key, end := r.Watcher.Range()
-		err := users.CheckRead(w.by, firstKey(key), end)
+		err := users.CheckRead(w.identity, watchStartKey(key), end)
 		if errors.Is(err, auth.ErrOldRevision) {
-			w.known = usersAt{}
-			if w.s.b.Keyspace().Auth() == users {
-				return errUnknownCaller
+			w.identifiedAt = authVersion{}
+			if w.s.backend.Keyspace().Auth() == users {
+				return errReauthenticate
 			}
 			continue // the auth state changed during the check
 		}
-		if err != nil && r.Watcher.Note == nil && !r.Created {
-			return errUnknownCaller // authentication was disabled when the watcher was created, and the client may have a password as well as its certificate
+		if err != nil && r.Watcher.UserData == nil && !r.Created {
+			return errReauthenticate // authentication was disabled when the watcher was created, and the client may have a password as well as its certificate
 		}
 		if err != nil {
 			return rpctypes.ErrGRPCPermissionDenied
 		}
-		r.Watcher.Note = now
+		r.Watcher.UserData = now
 		return nil
 	}
 }
 
 // watchStartKey returns the first key of a watched range. An empty key stands for the lowest key.
-func firstKey(key []byte) []byte {
+func watchStartKey(key []byte) []byte {
 	if len(key) == 0 {
 		return []byte{0}
 	}

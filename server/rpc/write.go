@@ -19,48 +19,48 @@ const proposalOverheadBytes = 18
 
 // isTooLarge reports whether a request of the given size exceeds the limit for proposals.
 func (s *Server) isTooLarge(sizeBytes int) bool {
-	return sizeBytes+proposalOverheadBytes > s.o.MaxRequestBytes
+	return sizeBytes+proposalOverheadBytes > s.opts.MaxRequestBytes
 }
 
 // propose proposes a request on behalf of the caller, waits until it is applied, and returns the response.
 // The error can be returned to the client.
 func (s *Server) propose(ctx context.Context, kind state.Kind, r proto.Message) (proto.Message, error) {
-	by, err := s.identify(ctx)
+	identity, err := s.identify(ctx)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	return s.proposeAs(ctx, by, kind, r)
+	return s.proposeAs(ctx, identity, kind, r)
 }
 
 // proposeAs is like propose for an already identified caller. An inline handler is suspended here and does
 // not run again: the command's response goes straight to the client. Handlers that can run inline must
 // therefore return that response unchanged.
-func (s *Server) proposeAs(ctx context.Context, by auth.Identity, kind state.Kind, r proto.Message) (proto.Message, error) {
-	c := callOf(ctx)
-	begin := beginOf(c, r)
-	command, err := s.command(ctx, by, kind, r)
+func (s *Server) proposeAs(ctx context.Context, identity auth.Identity, kind state.Kind, r proto.Message) (proto.Message, error) {
+	c := callFromContext(ctx)
+	begin := requestStartTime(c, r)
+	command, err := s.buildCommand(ctx, identity, kind, r)
 	if err != nil {
-		if !c.hasStopped() {
-			s.calls.Proposed(kind, time.Since(begin), err)
+		if !c.isSuspended() {
+			s.requestMetrics.ObserveProposal(kind, time.Since(begin), err)
 		}
 		return nil, err
 	}
 	if c.isInline() {
 		if c.request != r {
-			return nil, c.stop(ownGoroutine)
+			return nil, c.suspend(needsGoroutine)
 		}
-		c.kind, c.by = kind, by
-		return nil, c.stop(commit)
+		c.kind, c.identity = kind, identity
+		return nil, c.suspend(needsCommit)
 	}
-	res, err := s.commit(ctx, command)
-	return s.applied(ctx, kind, begin, res, err)
+	res, err := s.proposeAndWait(ctx, command)
+	return s.finishProposal(ctx, kind, begin, res, err)
 }
 
 // buildCommand encodes a request as a command, after checking the size limit, the NOSPACE alarm and the quota
 // for reused values.
-func (s *Server) command(ctx context.Context, by auth.Identity, kind state.Kind, r proto.Message) (c state.Command, err error) {
-	c.Kind, c.By = kind, by
-	if call := callOf(ctx); call != nil && call.request == r && call.encoded != nil {
+func (s *Server) buildCommand(ctx context.Context, identity auth.Identity, kind state.Kind, r proto.Message) (c state.Command, err error) {
+	c.Kind, c.Caller = kind, identity
+	if call := callFromContext(ctx); call != nil && call.request == r && call.encoded != nil {
 		c.Body = call.encoded
 	} else if c.Body, err = proto.Marshal(r); err != nil {
 		return c, rpcerr.ToGRPC(err)
@@ -68,40 +68,40 @@ func (s *Server) command(ctx context.Context, by auth.Identity, kind state.Kind,
 	if s.isTooLarge(len(c.Body)) {
 		return c, rpctypes.ErrGRPCRequestTooLarge
 	}
-	if err := s.refuseFull(ctx, r); err != nil {
+	if err := s.checkNoSpaceAlarm(ctx, r); err != nil {
 		return c, err
 	}
-	c.KeptBytes, err = s.checkKept(ctx, by, r)
+	c.RewrittenBytes, err = s.checkReusedValues(ctx, identity, r)
 	return c, err
 }
 
 // proposeAndWait reserves memory for a command, proposes it and waits until it is applied.
-func (s *Server) commit(ctx context.Context, c state.Command) (state.Result, error) {
-	d := s.reservation(ctx, s.requests)
+func (s *Server) proposeAndWait(ctx context.Context, c state.Command) (state.Result, error) {
+	d := s.newReservation(ctx, s.requestBudget)
 	if err := d.Grow(len(c.Body)); err != nil {
 		return state.Result{}, err
 	}
 	defer d.Release()
-	res, _, err := s.b.Propose(ctx, c)
+	res, _, err := s.backend.Propose(ctx, c)
 	return res, err
 }
 
 // finishProposal builds the response to an applied command and records the request's latency.
-func (s *Server) applied(ctx context.Context, kind state.Kind, begin time.Time, res state.Result, err error) (proto.Message, error) {
-	if res.Unread != nil {
-		room := reservationOf(ctx)
-		res.Err = res.Unread.Read(func(sizeBytes int) error { return room.GrowUpTo(s.o.AnswerBytes, sizeBytes) })
+func (s *Server) finishProposal(ctx context.Context, kind state.Kind, begin time.Time, res state.Result, err error) (proto.Message, error) {
+	if res.Deferred != nil {
+		reservation := responseReservation(ctx)
+		res.Err = res.Deferred.Read(func(sizeBytes int) error { return reservation.GrowUpTo(s.opts.MaxWriteResponseBytes, sizeBytes) })
 	}
-	m, err := s.outcome(res, err)
-	s.calls.Proposed(kind, time.Since(begin), err)
+	m, err := s.proposalResponse(res, err)
+	s.requestMetrics.ObserveProposal(kind, time.Since(begin), err)
 	return m, err
 }
 
 // responseWithHeader is implemented by all responses that have a header.
-type hasHeader interface{ GetHeader() *pb.ResponseHeader }
+type responseWithHeader interface{ GetHeader() *pb.ResponseHeader }
 
 // proposalResponse converts the result of a proposal into the response or error for the client.
-func (s *Server) outcome(res state.Result, err error) (proto.Message, error) {
+func (s *Server) proposalResponse(res state.Result, err error) (proto.Message, error) {
 	if err != nil {
 		s.metrics.proposalsFailed.Add(1)
 		return nil, rpcerr.ToGRPC(err)
@@ -109,8 +109,8 @@ func (s *Server) outcome(res state.Result, err error) (proto.Message, error) {
 	if res.Err != nil {
 		return nil, rpcerr.ToGRPC(res.Err)
 	}
-	if r, ok := res.Response.(hasHeader); ok {
-		s.complete(r.GetHeader())
+	if r, ok := res.Response.(responseWithHeader); ok {
+		s.fillHeader(r.GetHeader())
 	}
 	return res.Response, nil
 }

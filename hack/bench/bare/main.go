@@ -25,53 +25,53 @@ const (
 	// logBytes is the size of the log file, which is preallocated and then overwritten in a circle.
 	logBytes = 64 << 20
 	// maxPending is the maximum number of puts that are queued for writing.
-	maxWaiting = 10_000
+	maxPending = 10_000
 	// These settings match MetaStore's (see server/rpc/grpcserver).
 	readBufferBytes = 4 << 10
 	streamWorkers   = 1024
 )
 
 // pendingPut is a put that is not durable yet.
-type waiter struct {
+type pendingPut struct {
 	request *pb.PutRequest
 	done    chan int64 // receives the revision once the put is durable
 }
 
 type store struct {
 	pb.UnimplementedKVServer
-	waiting chan waiter
+	pending chan pendingPut
 }
 
 func (s *store) Put(_ context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
-	w := waiter{r, make(chan int64, 1)}
-	s.waiting <- w
+	w := pendingPut{r, make(chan int64, 1)}
+	s.pending <- w
 	return &pb.PutResponse{Header: &pb.ResponseHeader{ClusterId: 1, MemberId: 1, RaftTerm: 1, Revision: <-w.done}}, nil
 }
 
 // writeLoop commits the queued puts in batches, with one write and one fsync per batch.
-func (s *store) write(log *os.File) error {
+func (s *store) writeLoop(log *os.File) error {
 	var buf []byte
-	var at, revision int64
-	for first := range s.waiting {
+	var offset, revision int64
+	for first := range s.pending {
 		runtime.Gosched() // as in MetaStore, yield so that more puts share an fsync
-		batch := []waiter{first}
-		for range len(s.waiting) {
-			batch = append(batch, <-s.waiting)
+		batch := []pendingPut{first}
+		for range len(s.pending) {
+			batch = append(batch, <-s.pending)
 		}
 		buf = buf[:0]
 		for _, w := range batch {
 			buf = append(append(buf, w.request.Key...), w.request.Value...)
 		}
-		if at+int64(len(buf)) > logBytes {
-			at = 0
+		if offset+int64(len(buf)) > logBytes {
+			offset = 0
 		}
-		if _, err := log.WriteAt(buf, at); err != nil {
+		if _, err := log.WriteAt(buf, offset); err != nil {
 			return err
 		}
 		if err := log.Sync(); err != nil {
 			return err
 		}
-		at += int64(len(buf))
+		offset += int64(len(buf))
 		for _, w := range batch {
 			revision++
 			w.done <- revision
@@ -96,17 +96,17 @@ func run(dir, address string) error {
 	if err != nil {
 		return err
 	}
-	m, s := cmux.New(l), &store{waiting: make(chan waiter, maxWaiting)}
-	calls, requests := m.Match(cmux.HTTP2()), m.Match(cmux.Any())
+	m, s := cmux.New(l), &store{pending: make(chan pendingPut, maxPending)}
+	grpcListener, httpListener := m.Match(cmux.HTTP2()), m.Match(cmux.Any())
 	g := grpc.NewServer(grpc.MaxConcurrentStreams(math.MaxUint32), grpc.ReadBufferSize(readBufferBytes), grpc.NumStreamWorkers(streamWorkers))
 	pb.RegisterKVServer(g, s)
 	health := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, `{"health":"true"}`) })
-	ended := make(chan error, 4)
-	go func() { ended <- s.write(log) }()
-	go func() { ended <- g.Serve(calls) }()
-	go func() { ended <- http.Serve(requests, health) }() //nolint:gosec // for a benchmark's own client
-	go func() { ended <- m.Serve() }()
-	return <-ended
+	errCh := make(chan error, 4)
+	go func() { errCh <- s.writeLoop(log) }()
+	go func() { errCh <- g.Serve(grpcListener) }()
+	go func() { errCh <- http.Serve(httpListener, health) }() //nolint:gosec // for a benchmark's own client
+	go func() { errCh <- m.Serve() }()
+	return <-errCh
 }
 
 func main() {

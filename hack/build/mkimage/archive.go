@@ -38,7 +38,7 @@ func writeArchive(w io.Writer, spec imageSpec) error {
 	}
 	layerID := digest(layer)
 	config, err := json.Marshal(map[string]any{
-		"architecture": architectureOf(spec.Files), "os": "linux", "created": epoch,
+		"architecture": detectArchitecture(spec.Files), "os": "linux", "created": epoch,
 		"config": map[string]any{
 			"Entrypoint": spec.Entrypoint, "Cmd": spec.Cmd, "User": spec.User,
 			"Env": append([]string{"PATH=/usr/local/bin:/usr/bin:/bin:/"}, spec.Env...),
@@ -71,8 +71,8 @@ func writeArchive(w io.Writer, spec imageSpec) error {
 // buildLayer returns a tar archive of the files and links, including their parent directories.
 func buildLayer(spec imageSpec) ([]byte, error) {
 	var buf bytes.Buffer
-	l := layerWriter{tar: tar.NewWriter(&buf), made: map[string]bool{}}
-	if err := l.folder("tmp"); err != nil {
+	l := layerWriter{tar: tar.NewWriter(&buf), addedDirs: map[string]bool{}}
+	if err := l.addDir("tmp"); err != nil {
 		return nil, err
 	}
 	for _, arg := range spec.Files {
@@ -80,7 +80,7 @@ func buildLayer(spec imageSpec) ([]byte, error) {
 		if !ok || source == "" || target == "" {
 			return nil, fmt.Errorf("%q: want SOURCE:DESTINATION", arg)
 		}
-		if err := l.tree(source, target); err != nil {
+		if err := l.addTree(source, target); err != nil {
 			return nil, err
 		}
 	}
@@ -89,7 +89,7 @@ func buildLayer(spec imageSpec) ([]byte, error) {
 		if !ok || link == "" || target == "" {
 			return nil, fmt.Errorf("%q: want LINK=TARGET", arg)
 		}
-		if err := l.link(link, target); err != nil {
+		if err := l.addLink(link, target); err != nil {
 			return nil, err
 		}
 	}
@@ -101,12 +101,12 @@ func buildLayer(spec imageSpec) ([]byte, error) {
 
 // layerWriter adds files to a layer. addedDirs holds the directories that the layer already contains.
 type layerWriter struct {
-	tar  *tar.Writer
-	made map[string]bool
+	tar       *tar.Writer
+	addedDirs map[string]bool
 }
 
 // addTree adds a file, or every file under a directory.
-func (l *layerWriter) tree(source, target string) error {
+func (l *layerWriter) addTree(source, target string) error {
 	return filepath.WalkDir(source, func(p string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
@@ -124,30 +124,30 @@ func (l *layerWriter) tree(source, target string) error {
 			return err
 		}
 		name := strings.TrimPrefix(path.Join(target, filepath.ToSlash(rel)), "/")
-		if err := l.folder(path.Dir(name)); err != nil {
+		if err := l.addDir(path.Dir(name)); err != nil {
 			return err
 		}
 		return addFile(l.tar, name, int64(info.Mode().Perm()), body)
 	})
 }
 
-func (l *layerWriter) link(name, target string) error {
+func (l *layerWriter) addLink(name, target string) error {
 	name = strings.TrimPrefix(name, "/")
-	if err := l.folder(path.Dir(name)); err != nil {
+	if err := l.addDir(path.Dir(name)); err != nil {
 		return err
 	}
 	return l.tar.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: target, Mode: 0o777, ModTime: epoch})
 }
 
 // addDir adds a directory and its parents, outermost first, skipping those already added.
-func (l *layerWriter) folder(name string) error {
-	if name == "." || name == "/" || l.made[name] {
+func (l *layerWriter) addDir(name string) error {
+	if name == "." || name == "/" || l.addedDirs[name] {
 		return nil
 	}
-	if err := l.folder(path.Dir(name)); err != nil {
+	if err := l.addDir(path.Dir(name)); err != nil {
 		return err
 	}
-	l.made[name] = true
+	l.addedDirs[name] = true
 	mode := int64(0o755)
 	if name == "tmp" {
 		mode = 0o1777
@@ -166,15 +166,15 @@ func addFile(w *tar.Writer, name string, mode int64, body []byte) error {
 
 // detectArchitecture returns the architecture of the first ELF binary among the files, or the host's
 // architecture if there is none.
-func architectureOf(files []string) string {
+func detectArchitecture(files []string) string {
 	for _, f := range files {
 		name, _, _ := strings.Cut(f, ":")
-		program, err := elf.Open(name)
+		binary, err := elf.Open(name)
 		if err != nil {
 			continue // not an ELF binary
 		}
-		machine := program.Machine
-		_ = program.Close() // opened read-only
+		machine := binary.Machine
+		_ = binary.Close() // opened read-only
 		if a, known := map[elf.Machine]string{elf.EM_X86_64: "amd64", elf.EM_AARCH64: "arm64"}[machine]; known {
 			return a
 		}

@@ -51,7 +51,7 @@ func untar(t *testing.T, b []byte) ([]tar.Header, map[string][]byte) {
 	}
 }
 
-func TestArchiveNamesItsPartsByTheirHashes(t *testing.T) {
+func TestArchiveIsContentAddressed(t *testing.T) {
 	var out bytes.Buffer
 	if err := writeArchive(&out, sample(t)); err != nil {
 		t.Fatal(err)
@@ -102,7 +102,7 @@ func TestArchiveNamesItsPartsByTheirHashes(t *testing.T) {
 }
 
 // A node rejects an image that declares a different architecture than its own.
-func TestImageNamesItsProgramsArchitecture(t *testing.T) {
+func TestDetectArchitecture(t *testing.T) {
 	for machine, want := range map[elf.Machine]string{elf.EM_AARCH64: "arm64", elf.EM_X86_64: "amd64"} {
 		header := elf.Header64{
 			Ident: [elf.EI_NIDENT]byte{0x7f, 'E', 'L', 'F', byte(elf.ELFCLASS64), byte(elf.ELFDATA2LSB), byte(elf.EV_CURRENT)},
@@ -116,13 +116,13 @@ func TestImageNamesItsProgramsArchitecture(t *testing.T) {
 		if err := os.WriteFile(name, program.Bytes(), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if got := architectureOf([]string{t.TempDir() + ":/", name + ":/program"}); got != want {
+		if got := detectArchitecture([]string{t.TempDir() + ":/", name + ":/program"}); got != want {
 			t.Errorf("%s: %s, want %s", machine, got, want)
 		}
 	}
 }
 
-func TestSameFilesGiveTheSameBytes(t *testing.T) {
+func TestArchiveIsReproducible(t *testing.T) {
 	spec := sample(t)
 	var a, b bytes.Buffer
 	if err := errors.Join(writeArchive(&a, spec), writeArchive(&b, spec)); err != nil {
@@ -133,7 +133,7 @@ func TestSameFilesGiveTheSameBytes(t *testing.T) {
 	}
 }
 
-func TestBadArgumentIsNamed(t *testing.T) {
+func TestErrorNamesInvalidArgument(t *testing.T) {
 	for _, c := range []struct {
 		spec imageSpec
 		want string

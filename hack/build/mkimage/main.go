@@ -24,10 +24,10 @@ func main() {
 	out := flag.String("o", "", "path of the archive to write")
 	flag.StringVar(&spec.Tag, "t", "", "the image's NAME:TAG")
 	flag.StringVar(&spec.User, "user", "", "the user that the image runs as")
-	flag.Var((*list)(&spec.Entrypoint), "entrypoint", "an element of the entrypoint (repeatable)")
-	flag.Var((*list)(&spec.Cmd), "cmd", "an element of the default command (repeatable)")
-	flag.Var((*list)(&spec.Env), "env", "an environment variable, as NAME=VALUE (repeatable)")
-	flag.Var((*list)(&spec.Links), "link", "a symbolic link, as LINK=TARGET (repeatable)")
+	flag.Var((*stringsFlag)(&spec.Entrypoint), "entrypoint", "an element of the entrypoint (repeatable)")
+	flag.Var((*stringsFlag)(&spec.Cmd), "cmd", "an element of the default command (repeatable)")
+	flag.Var((*stringsFlag)(&spec.Env), "env", "an environment variable, as NAME=VALUE (repeatable)")
+	flag.Var((*stringsFlag)(&spec.Links), "link", "a symbolic link, as LINK=TARGET (repeatable)")
 	flag.Usage = func() { fmt.Fprint(os.Stderr, usage); flag.PrintDefaults() }
 	flag.Parse()
 	spec.Files = flag.Args()
@@ -57,11 +57,11 @@ func writeFile(name string, spec imageSpec) error {
 }
 
 // stringsFlag is a repeatable string flag.
-type list []string
+type stringsFlag []string
 
-func (l *list) String() string { return strings.Join(*l, " ") }
+func (l *stringsFlag) String() string { return strings.Join(*l, " ") }
 
-func (l *list) Set(s string) error {
+func (l *stringsFlag) Set(s string) error {
 	*l = append(*l, s)
 	return nil
 }

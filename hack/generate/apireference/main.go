@@ -14,7 +14,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-const head = `# Reference
+const pageHeader = `# Reference
 
 Generated from the Go types by ` + "`make generate`" + `. Sizes are quantities such as 10Gi; what is not required may be left out.
 `
@@ -32,7 +32,7 @@ func main() {
 
 func write(page string, files []string) error {
 	var out bytes.Buffer
-	out.WriteString(head)
+	out.WriteString(pageHeader)
 	for _, file := range files {
 		data, err := os.ReadFile(file)
 		if err != nil {
@@ -43,66 +43,66 @@ func write(page string, files []string) error {
 			return fmt.Errorf("%s: %w", file, err)
 		}
 		for _, v := range crd.Spec.Versions {
-			kind(&out, crd.Spec.Names.Kind, crd.Spec.Group+"/"+v.Name, v.Schema.OpenAPIV3Schema)
+			writeKind(&out, crd.Spec.Names.Kind, crd.Spec.Group+"/"+v.Name, v.Schema.OpenAPIV3Schema)
 		}
 	}
 	return os.WriteFile(page, out.Bytes(), 0o644)
 }
 
-func kind(out *bytes.Buffer, name, version string, schema *apiextensionsv1.JSONSchemaProps) {
-	fmt.Fprintf(out, "\n## %s\n\n`%s`. %s\n", name, version, sentence(schema.Description))
-	rules(out, schema.XValidations)
+func writeKind(out *bytes.Buffer, name, version string, schema *apiextensionsv1.JSONSchemaProps) {
+	fmt.Fprintf(out, "\n## %s\n\n`%s`. %s\n", name, version, tableText(schema.Description))
+	writeRules(out, schema.XValidations)
 	for _, part := range []string{"spec", "status"} {
 		p := schema.Properties[part]
 		fmt.Fprintf(out, "\n### %s.%s\n\n", name, part)
 		if p.Description != "" {
-			fmt.Fprintf(out, "%s\n\n", sentence(p.Description))
+			fmt.Fprintf(out, "%s\n\n", tableText(p.Description))
 		}
 		fmt.Fprintf(out, "| field | type | |\n| --- | --- | --- |\n")
-		fields(out, "", &p)
+		writeFields(out, "", &p)
 	}
 }
 
 // writeFields writes a table row for each field of a schema, depth first. A field with a built-in Kubernetes
 // type gets a single row, because Kubernetes documents its subfields.
-func fields(out *bytes.Buffer, path string, schema *apiextensionsv1.JSONSchemaProps) {
-	for _, name := range sorted(schema.Properties) {
+func writeFields(out *bytes.Buffer, path string, schema *apiextensionsv1.JSONSchemaProps) {
+	for _, name := range sortedFieldNames(schema.Properties) {
 		p := schema.Properties[name]
 		required := ""
 		if slices.Contains(schema.Required, name) {
 			required = ", required"
 		}
-		fmt.Fprintf(out, "| `%s` | %s%s | %s |\n", path+name, typeOf(&p), required, cell(&p))
-		if foreign(path + name) {
+		fmt.Fprintf(out, "| `%s` | %s%s | %s |\n", path+name, typeName(&p), required, describeField(&p))
+		if isKubernetesType(path + name) {
 			continue
 		}
 		switch {
 		case p.Items != nil && p.Items.Schema != nil:
-			fields(out, path+name+"[].", p.Items.Schema)
+			writeFields(out, path+name+"[].", p.Items.Schema)
 		case len(p.Properties) > 0:
-			fields(out, path+name+".", &p)
+			writeFields(out, path+name+".", &p)
 		}
 	}
 }
 
 // isKubernetesType reports whether the field at path has a built-in Kubernetes type.
-func foreign(path string) bool {
-	for _, end := range []string{"conditions", "affinity", "tolerations", "topologySpreadConstraints", "imagePullSecrets", "seLinuxOptions", "clientsFrom"} {
-		if path == end || strings.HasSuffix(path, "."+end) {
+func isKubernetesType(path string) bool {
+	for _, suffix := range []string{"conditions", "affinity", "tolerations", "topologySpreadConstraints", "imagePullSecrets", "seLinuxOptions", "clientsFrom"} {
+		if path == suffix || strings.HasSuffix(path, "."+suffix) {
 			return true
 		}
 	}
 	return false
 }
 
-func typeOf(p *apiextensionsv1.JSONSchemaProps) string {
+func typeName(p *apiextensionsv1.JSONSchemaProps) string {
 	switch {
 	case p.XIntOrString:
 		return "quantity"
 	case p.Format == "date-time":
 		return "time"
 	case p.Items != nil && p.Items.Schema != nil:
-		return "list of " + typeOf(p.Items.Schema)
+		return "list of " + typeName(p.Items.Schema)
 	case p.Type == "object" && p.AdditionalProperties != nil:
 		return "map"
 	}
@@ -110,8 +110,8 @@ func typeOf(p *apiextensionsv1.JSONSchemaProps) string {
 }
 
 // describeField returns the field's description, allowed values and default.
-func cell(p *apiextensionsv1.JSONSchemaProps) string {
-	parts := []string{sentence(p.Description)}
+func describeField(p *apiextensionsv1.JSONSchemaProps) string {
+	parts := []string{tableText(p.Description)}
 	if len(p.Enum) > 0 {
 		var values []string
 		for _, v := range p.Enum {
@@ -127,7 +127,7 @@ func cell(p *apiextensionsv1.JSONSchemaProps) string {
 
 // writeRules lists the static messages of the CEL rules that span several fields. Other rules build their
 // messages from the offending values, and are omitted.
-func rules(out *bytes.Buffer, all apiextensionsv1.ValidationRules) {
+func writeRules(out *bytes.Buffer, all apiextensionsv1.ValidationRules) {
 	for _, r := range all {
 		if r.Message != "" {
 			fmt.Fprintf(out, "\n- %s\n", r.Message)
@@ -136,23 +136,23 @@ func rules(out *bytes.Buffer, all apiextensionsv1.ValidationRules) {
 }
 
 // tableText collapses a description into one line and escapes it for a Markdown table.
-func sentence(s string) string {
+func tableText(s string) string {
 	return strings.ReplaceAll(strings.Join(strings.Fields(s), " "), "|", `\|`)
 }
 
 // sortedFieldNames returns the field names in alphabetical order, with objects and lists last.
-func sorted(properties map[string]apiextensionsv1.JSONSchemaProps) []string {
+func sortedFieldNames(properties map[string]apiextensionsv1.JSONSchemaProps) []string {
 	var names []string
 	for name := range properties {
 		names = append(names, name)
 	}
-	deep := func(name string) int {
+	rank := func(name string) int {
 		p := properties[name]
 		if len(p.Properties) > 0 || p.Items != nil {
 			return 1
 		}
 		return 0
 	}
-	slices.SortFunc(names, func(a, b string) int { return cmp.Or(deep(a)-deep(b), strings.Compare(a, b)) })
+	slices.SortFunc(names, func(a, b string) int { return cmp.Or(rank(a)-rank(b), strings.Compare(a, b)) })
 	return names
 }

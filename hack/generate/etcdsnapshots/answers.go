@@ -17,7 +17,7 @@ type filler struct {
 	err    error
 }
 
-func (f *filler) try(_ any, err error) {
+func (f *filler) recordError(_ any, err error) {
 	if f.err == nil {
 		f.err = err
 	}
@@ -26,17 +26,17 @@ func (f *filler) try(_ any, err error) {
 // put writes the keys numbered from from up to to, and records the resulting revision.
 func (f *filler) put(from, to int, value string, o ...clientv3.OpOption) {
 	for i := from; i < to && f.err == nil; i++ {
-		f.try(f.c.Put(f.ctx, fmt.Sprintf("key/%03d", i), fmt.Sprintf("%s/%d", value, i), o...))
+		f.recordError(f.c.Put(f.ctx, fmt.Sprintf("key/%03d", i), fmt.Sprintf("%s/%d", value, i), o...))
 	}
-	f.note()
+	f.recordRevision()
 }
 
-func (f *filler) note() {
+func (f *filler) recordRevision() {
 	if f.err != nil {
 		return
 	}
 	r, err := f.c.Get(f.ctx, "none")
-	f.try(r, err)
+	f.recordError(r, err)
 	if err == nil {
 		f.revs = append(f.revs, r.Header.Revision)
 	}
@@ -45,36 +45,36 @@ func (f *filler) note() {
 func (f *filler) fill() {
 	for i := range 2 {
 		l, err := f.c.Grant(f.ctx, int64(100_000+i))
-		f.try(l, err)
+		f.recordError(l, err)
 		if err != nil {
 			return
 		}
 		f.leases = append(f.leases, l.ID)
 	}
 	c, ctx := f.c, f.ctx
-	f.try(c.RoleAdd(ctx, "root"))
-	f.try(c.UserAdd(ctx, "root", "of all"))
-	f.try(c.UserGrantRole(ctx, "root", "root"))
-	f.try(c.RoleAdd(ctx, "reader"))
-	f.try(c.RoleGrantPermission(ctx, "reader", "key/", "key0", clientv3.PermissionType(clientv3.PermRead)))
-	f.try(c.UserAdd(ctx, "guest", "secret"))
-	f.try(c.UserGrantRole(ctx, "guest", "reader"))
+	f.recordError(c.RoleAdd(ctx, "root"))
+	f.recordError(c.UserAdd(ctx, "root", "of all"))
+	f.recordError(c.UserGrantRole(ctx, "root", "root"))
+	f.recordError(c.RoleAdd(ctx, "reader"))
+	f.recordError(c.RoleGrantPermission(ctx, "reader", "key/", "key0", clientv3.PermissionType(clientv3.PermRead)))
+	f.recordError(c.UserAdd(ctx, "guest", "secret"))
+	f.recordError(c.UserGrantRole(ctx, "guest", "reader"))
 	f.put(0, 120, "first")
 	f.put(20, 40, "leased", clientv3.WithLease(f.leases[0]))
-	f.try(c.Delete(ctx, "key/03", clientv3.WithPrefix()))
-	f.try(c.Compact(ctx, f.revs[1]-5, clientv3.WithCompactPhysical()))
+	f.recordError(c.Delete(ctx, "key/03", clientv3.WithPrefix()))
+	f.recordError(c.Compact(ctx, f.revs[1]-5, clientv3.WithCompactPhysical()))
 	f.revs = f.revs[1:] // the first recorded revision has been compacted
-	f.note()
+	f.recordRevision()
 	f.put(30, 35, "again", clientv3.WithLease(f.leases[1]))
-	f.try(c.Txn(ctx).Then(clientv3.OpPut("bin\x00\xff", "\x00\xfe"), clientv3.OpPut("empty", ""), clientv3.OpDelete("key/11", clientv3.WithPrefix())).Commit())
-	f.note()
+	f.recordError(c.Txn(ctx).Then(clientv3.OpPut("bin\x00\xff", "\x00\xfe"), clientv3.OpPut("empty", ""), clientv3.OpDelete("key/11", clientv3.WithPrefix())).Commit())
+	f.recordRevision()
 }
 
 // responses holds the etcd responses that the restore test compares with MetaStore's.
-type answers struct {
+type responses struct {
 	Version   string
 	Revisions []revision
-	Leases    []leaseAnswer
+	Leases    []leaseResponse
 	Users     map[string][]string
 	Roles     map[string][]permission
 }
@@ -90,17 +90,17 @@ type revision struct {
 	KVs                       []*mvccpb.KeyValue
 }
 
-type leaseAnswer struct {
+type leaseResponse struct {
 	ID, GrantedTTL int64
 	Keys           [][]byte
 }
 
-func ask(ctx context.Context, c *clientv3.Client, endpoint string, f filler) (a answers, err error) {
+func readResponses(ctx context.Context, c *clientv3.Client, endpoint string, f filler) (a responses, err error) {
 	s, err := c.Status(ctx, endpoint)
 	if err != nil {
 		return a, err
 	}
-	a = answers{Version: s.Version, Users: map[string][]string{}, Roles: map[string][]permission{}}
+	a = responses{Version: s.Version, Users: map[string][]string{}, Roles: map[string][]permission{}}
 	for _, rev := range f.revs {
 		r, err := c.Get(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithRev(rev))
 		if err != nil {
@@ -117,7 +117,7 @@ func ask(ctx context.Context, c *clientv3.Client, endpoint string, f filler) (a 
 		if err != nil {
 			return a, err
 		}
-		a.Leases = append(a.Leases, leaseAnswer{int64(id), l.GrantedTTL, l.Keys})
+		a.Leases = append(a.Leases, leaseResponse{int64(id), l.GrantedTTL, l.Keys})
 	}
 	for _, name := range []string{"root", "guest"} {
 		u, err := c.UserGet(ctx, name)

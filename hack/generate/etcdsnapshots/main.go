@@ -58,14 +58,14 @@ func run(ctx context.Context, binary, out string) (err error) {
 	if f.err != nil {
 		return fmt.Errorf("write the test data: %w", f.err)
 	}
-	a, err := ask(ctx, c, client, f)
+	a, err := readResponses(ctx, c, client, f)
 	if err != nil {
 		return fmt.Errorf("read the expected responses: %w", err)
 	}
 	if err := writeJSON(out+".json", a); err != nil {
 		return err
 	}
-	return save(ctx, c, out+".db.gz")
+	return saveSnapshot(ctx, c, out+".db.gz")
 }
 
 func writeJSON(name string, v any) error {
@@ -76,7 +76,7 @@ func writeJSON(name string, v any) error {
 	return os.WriteFile(name, append(b, '\n'), 0o644)
 }
 
-func save(ctx context.Context, c *clientv3.Client, name string) (err error) {
+func saveSnapshot(ctx context.Context, c *clientv3.Client, name string) (err error) {
 	r, err := c.Snapshot(ctx)
 	if err != nil {
 		return err

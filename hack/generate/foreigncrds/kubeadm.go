@@ -17,7 +17,7 @@ var kubeadm = source{"k8s.io/kubernetes", "v1.37.2", []string{"cmd/kubeadm/app/a
 
 // writeKubeadmFields lists the fields of kubeadm's ClusterConfiguration. It parses the Go source of the
 // types, because importing them would make all of Kubernetes a dependency.
-func writeKubeadmFields(folder string) error {
+func writeKubeadmFields(dir string) error {
 	module, err := kubeadm.download()
 	if err != nil {
 		return err
@@ -26,7 +26,7 @@ func writeKubeadmFields(folder string) error {
 	if err != nil {
 		return err
 	}
-	all := structs{}
+	all := structTypes{}
 	for node := range ast.Preorder(file) {
 		if spec, ok := node.(*ast.TypeSpec); ok {
 			all[spec.Name.Name], _ = spec.Type.(*ast.StructType)
@@ -36,16 +36,16 @@ func writeKubeadmFields(folder string) error {
 	if root == nil {
 		return errors.New("type ClusterConfiguration not found")
 	}
-	head := fmt.Sprintf("# The fields of ClusterConfiguration in %s of %s@%s (Apache-2.0).\n# Written by `make foreign-kinds`.\n",
+	header := fmt.Sprintf("# The fields of ClusterConfiguration in %s of %s@%s (Apache-2.0).\n# Written by `make foreign-kinds`.\n",
 		kubeadm.files[0], kubeadm.module, kubeadm.version)
-	return os.WriteFile(filepath.Join(folder, "kubeadm-fields.txt"), []byte(head+all.fields("", root)), 0o644)
+	return os.WriteFile(filepath.Join(dir, "kubeadm-fields.txt"), []byte(header+all.fields("", root)), 0o644)
 }
 
 // structTypes maps the type names in a file to their definitions. Types that are not structs map to nil.
-type structs map[string]*ast.StructType
+type structTypes map[string]*ast.StructType
 
 // fields returns one line per field, with its YAML path and its Go type.
-func (all structs) fields(prefix string, s *ast.StructType) string {
+func (all structTypes) fields(prefix string, s *ast.StructType) string {
 	var out strings.Builder
 	for _, f := range s.Fields.List {
 		name := ""

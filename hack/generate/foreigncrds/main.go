@@ -54,7 +54,7 @@ func main() {
 	}
 }
 
-func (s source) write(folder string) error {
+func (s source) write(dir string) error {
 	module, err := s.download()
 	if err != nil {
 		return err
@@ -64,12 +64,12 @@ func (s source) write(folder string) error {
 		if err != nil {
 			return err
 		}
-		out, err := reduce(data)
+		out, err := trimCRD(data)
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		head := fmt.Sprintf("# %s of %s@%s (Apache-2.0), without descriptions, status and operation.\n# Written by `make foreign-kinds`.\n", name, s.module, s.version)
-		if err := os.WriteFile(filepath.Join(folder, path.Base(name)), append([]byte(head), out...), 0o644); err != nil {
+		header := fmt.Sprintf("# %s of %s@%s (Apache-2.0), without descriptions, status and operation.\n# Written by `make foreign-kinds`.\n", name, s.module, s.version)
+		if err := os.WriteFile(filepath.Join(dir, path.Base(name)), append([]byte(header), out...), 0o644); err != nil {
 			return err
 		}
 	}
@@ -83,20 +83,20 @@ func (s source) download() (string, error) {
 	cmd.Dir = os.TempDir() // run outside this module, so that its go.mod is not modified
 	cmd.Stderr = &errs
 	out, err := cmd.Output()
-	var answer struct{ Dir, Error string }
-	if broken := json.Unmarshal(out, &answer); broken != nil || answer.Dir == "" {
-		return "", fmt.Errorf("go mod download: %v: %s%s", err, answer.Error, errs.String())
+	var result struct{ Dir, Error string }
+	if decodeErr := json.Unmarshal(out, &result); decodeErr != nil || result.Dir == "" {
+		return "", fmt.Errorf("go mod download: %v: %s%s", err, result.Error, errs.String())
 	}
-	return answer.Dir, nil
+	return result.Dir, nil
 }
 
 // trimCRD keeps only the parts of a CRD that are needed to validate manifests.
-func reduce(data []byte) ([]byte, error) {
-	var definition map[string]any
-	if err := yaml.Unmarshal(data, &definition); err != nil {
+func trimCRD(data []byte) ([]byte, error) {
+	var crd map[string]any
+	if err := yaml.Unmarshal(data, &crd); err != nil {
 		return nil, err
 	}
-	spec, _ := definition["spec"].(map[string]any)
+	spec, _ := crd["spec"].(map[string]any)
 	versions, _ := spec["versions"].([]any)
 	if len(versions) == 0 {
 		return nil, fmt.Errorf("not a CRD: spec.versions is missing")
@@ -104,15 +104,15 @@ func reduce(data []byte) ([]byte, error) {
 	for _, v := range versions {
 		version, _ := v.(map[string]any)
 		schema, _ := version["schema"].(map[string]any)
-		whole, _ := schema["openAPIV3Schema"].(map[string]any)
-		properties, _ := whole["properties"].(map[string]any)
+		rootSchema, _ := schema["openAPIV3Schema"].(map[string]any)
+		properties, _ := rootSchema["properties"].(map[string]any)
 		if properties["spec"] == nil {
 			return nil, fmt.Errorf("version %v has no schema for spec", version["name"])
 		}
 		delete(properties, "status")
 		delete(properties, "operation")
 	}
-	return yaml.Marshal(withoutDescriptions(definition))
+	return yaml.Marshal(withoutDescriptions(crd))
 }
 
 // withoutDescriptions removes descriptions recursively. It keeps a property that is named "description",

@@ -9,7 +9,7 @@ import (
 	"testing/fstest"
 )
 
-func TestLicensesOfABinary(t *testing.T) {
+func TestBinaryLicenses(t *testing.T) {
 	out := filepath.Join(t.TempDir(), "licenses")
 	var packages []string
 	want := []string{"Go standard library go", "golang.org/x/mod v", "Redistribution and use in source and binary forms"}
@@ -63,7 +63,7 @@ func TestNestedLicensesAreIncludedOnce(t *testing.T) {
 	}
 }
 
-func TestModuleWithoutLicenseIsRefused(t *testing.T) {
+func TestModuleWithoutLicenseIsRejected(t *testing.T) {
 	err := collection{}.addTree("m v1", writeTree(t, map[string]string{"license.go": "code"}))
 	if err == nil || !strings.Contains(err.Error(), "m v1 has no license file") {
 		t.Errorf("got %v", err)

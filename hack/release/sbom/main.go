@@ -37,24 +37,24 @@ func main() {
 	}
 }
 
-func run(out, version, packages string, programs []string) error {
-	components, err := modules(programs)
+func run(out, version, packages string, binaries []string) error {
+	components, err := goComponents(binaries)
 	if err != nil {
 		return err
 	}
 	if packages != "" {
-		more, err := debian(strings.Split(packages, ","))
+		debianPackages, err := debianComponents(strings.Split(packages, ","))
 		if err != nil {
 			return err
 		}
-		components = append(components, more...)
+		components = append(components, debianPackages...)
 	}
 	epoch, err := strconv.ParseInt(cmp.Or(os.Getenv("SOURCE_DATE_EPOCH"), "0"), 10, 64)
 	if err != nil {
 		return fmt.Errorf("SOURCE_DATE_EPOCH: %w", err)
 	}
 	var names []cdx.Component
-	for _, p := range programs {
+	for _, p := range binaries {
 		// The kubectl plugin has the same file name on several platforms, so list each name once.
 		if name := filepath.Base(p); !slices.ContainsFunc(names, func(c cdx.Component) bool { return c.Name == name }) {
 			names = append(names, cdx.Component{Type: cdx.ComponentTypeApplication, Name: name, Version: version})
@@ -75,27 +75,27 @@ func run(out, version, packages string, programs []string) error {
 
 // goComponents returns the deduplicated Go modules of the binaries, and the standard library of the Go
 // version that built them.
-func modules(programs []string) ([]cdx.Component, error) {
-	found := map[string]cdx.Component{}
+func goComponents(binaries []string) ([]cdx.Component, error) {
+	byRef := map[string]cdx.Component{}
 	add := func(kind, path, version string) {
 		ref := fmt.Sprintf("pkg:%s/%s@%s", kind, path, version)
-		found[ref] = cdx.Component{BOMRef: ref, PackageURL: ref, Type: cdx.ComponentTypeLibrary, Name: path, Version: version}
+		byRef[ref] = cdx.Component{BOMRef: ref, PackageURL: ref, Type: cdx.ComponentTypeLibrary, Name: path, Version: version}
 	}
-	for _, p := range programs {
+	for _, p := range binaries {
 		info, err := buildinfo.ReadFile(p)
 		if err != nil {
 			return nil, fmt.Errorf("read %s: %w", p, err)
 		}
 		add("golang", "stdlib", strings.TrimPrefix(info.GoVersion, "go"))
 		for _, m := range info.Deps {
-			m = replacement(m)
+			m = resolveReplace(m)
 			add("golang", m.Path, m.Version)
 		}
 	}
-	return sorted(found), nil
+	return sortedComponents(byRef), nil
 }
 
-func replacement(m *debug.Module) *debug.Module {
+func resolveReplace(m *debug.Module) *debug.Module {
 	if m.Replace != nil {
 		return m.Replace
 	}
@@ -103,14 +103,14 @@ func replacement(m *debug.Module) *debug.Module {
 }
 
 // debianComponents queries dpkg for the name and version of each package.
-func debian(packages []string) ([]cdx.Component, error) {
-	found := map[string]cdx.Component{}
+func debianComponents(packages []string) ([]cdx.Component, error) {
+	byRef := map[string]cdx.Component{}
 	for _, p := range packages {
-		ask := "dpkg-query"
+		tool := "dpkg-query"
 		if strings.HasSuffix(p, ".deb") {
-			ask = "dpkg-deb"
+			tool = "dpkg-deb"
 		}
-		out, err := exec.Command(ask, "-W", "--showformat=${Package} ${Version} ${Architecture} ${source:Package}", p).Output()
+		out, err := exec.Command(tool, "-W", "--showformat=${Package} ${Version} ${Architecture} ${source:Package}", p).Output()
 		if err != nil {
 			return nil, fmt.Errorf("query the version of package %s: %w", p, err)
 		}
@@ -119,17 +119,17 @@ func debian(packages []string) ([]cdx.Component, error) {
 			return nil, fmt.Errorf("parse the version of package %s from %q: %w", p, out, err)
 		}
 		ref := fmt.Sprintf("pkg:deb/debian/%s@%s?arch=%s", name, version, arch)
-		found[ref] = cdx.Component{
+		byRef[ref] = cdx.Component{
 			BOMRef: ref, PackageURL: ref, Type: cdx.ComponentTypeLibrary, Name: name, Version: version,
 			Description: "linked statically; source package " + source,
 		}
 	}
-	return sorted(found), nil
+	return sortedComponents(byRef), nil
 }
 
-func sorted(found map[string]cdx.Component) []cdx.Component {
-	out := make([]cdx.Component, 0, len(found))
-	for _, c := range found {
+func sortedComponents(byRef map[string]cdx.Component) []cdx.Component {
+	out := make([]cdx.Component, 0, len(byRef))
+	for _, c := range byRef {
 		out = append(out, c)
 	}
 	slices.SortFunc(out, func(a, b cdx.Component) int { return strings.Compare(a.BOMRef, b.BOMRef) })

@@ -11,7 +11,7 @@ import (
 )
 
 // TestSBOMOfTestBinary checks the SBOM of the running test binary.
-func TestBillOfThisTest(t *testing.T) {
+func TestSBOMOfTestBinary(t *testing.T) {
 	t.Setenv("SOURCE_DATE_EPOCH", "1000000000")
 	self, err := os.Executable()
 	if err != nil {
@@ -50,14 +50,14 @@ func TestBillOfThisTest(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoProgramIsRefused(t *testing.T) {
+func TestNonBinaryIsRejected(t *testing.T) {
 	if err := run(filepath.Join(t.TempDir(), "sbom.json"), "1", "", []string{"main.go"}); err == nil {
 		t.Error("main.go passes for a program")
 	}
 }
 
-func TestOrderDoesNotDepend(t *testing.T) {
-	got := sorted(map[string]cdx.Component{"b": {BOMRef: "b"}, "a": {BOMRef: "a"}, "c": {BOMRef: "c"}})
+func TestComponentOrderIsDeterministic(t *testing.T) {
+	got := sortedComponents(map[string]cdx.Component{"b": {BOMRef: "b"}, "a": {BOMRef: "a"}, "c": {BOMRef: "c"}})
 	if !slices.IsSortedFunc(got, func(x, y cdx.Component) int { return bytes.Compare([]byte(x.BOMRef), []byte(y.BOMRef)) }) {
 		t.Errorf("got %v", got)
 	}

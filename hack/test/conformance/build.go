@@ -14,27 +14,27 @@ import (
 // changes.
 type builder struct {
 	scratch string
-	say     func(format string, args ...any)
+	logf    func(format string, args ...any)
 }
 
 func (b builder) binary(s suite) string { return filepath.Join(b.scratch, "bin", s.name+".test") }
 
 // build compiles the test binaries of the suites that are out of date.
-func (b builder) build(ctx context.Context, wanted []suite) error {
-	for _, s := range wanted {
-		if b.isFresh(s) {
+func (b builder) build(ctx context.Context, selected []suite) error {
+	for _, s := range selected {
+		if b.isUpToDate(s) {
 			continue
 		}
-		dir, err := b.copy(ctx, s.from)
+		dir, err := b.prepareCopy(ctx, s.module)
 		if err != nil {
 			return fmt.Errorf("suite %s: %w", s.name, err)
 		}
 		begin := time.Now()
-		b.say("compiling suite %s", s.name)
+		b.logf("compiling suite %s", s.name)
 		if err := b.compile(ctx, s, dir); err != nil {
 			return fmt.Errorf("suite %s: %w", s.name, err)
 		}
-		b.say("compiled suite %s in %d s", s.name, int(time.Since(begin).Seconds()))
+		b.logf("compiled suite %s in %d s", s.name, int(time.Since(begin).Seconds()))
 	}
 	return nil
 }
@@ -42,29 +42,29 @@ func (b builder) build(ctx context.Context, wanted []suite) error {
 // stamp returns a hash of all inputs of the module's patched copy.
 func (m module) stamp() string {
 	h := sha256.New()
-	for _, part := range [][]byte{[]byte(m.path + m.version + m.sum), editor, serverProcess, clientHost, exampleConfig} {
+	for _, part := range [][]byte{[]byte(m.path + m.version + m.sum), editSource, serverProcess, clientHost, exampleConfig} {
 		fmt.Fprintf(h, "%d\n%s", len(part), part)
 	}
 	return fmt.Sprintf("%x", h.Sum(nil))
 }
 
-func isStamped(file, stamp string) bool {
+func stampMatches(file, stamp string) bool {
 	b, err := os.ReadFile(file)
 	return err == nil && string(b) == stamp
 }
 
-func (b builder) isFresh(s suite) bool {
+func (b builder) isUpToDate(s suite) bool {
 	_, err := os.Stat(b.binary(s))
-	return err == nil && isStamped(b.binary(s)+".stamp", s.from.stamp()) && isStamped(s.from.copyOf(b.scratch)+".stamp", s.from.stamp())
+	return err == nil && stampMatches(b.binary(s)+".stamp", s.module.stamp()) && stampMatches(s.module.copyDir(b.scratch)+".stamp", s.module.stamp())
 }
 
 // prepareCopy creates the module's patched copy if it is out of date, and returns its directory.
-func (b builder) copy(ctx context.Context, m module) (string, error) {
-	dir := m.copyOf(b.scratch)
-	if isStamped(dir+".stamp", m.stamp()) {
+func (b builder) prepareCopy(ctx context.Context, m module) (string, error) {
+	dir := m.copyDir(b.scratch)
+	if stampMatches(dir+".stamp", m.stamp()) {
 		return dir, nil
 	}
-	b.say("fetching %s %s", m.path, m.version)
+	b.logf("fetching %s %s", m.path, m.version)
 	from, err := m.download(ctx, b.scratch)
 	if err != nil {
 		return "", err
@@ -85,5 +85,5 @@ func (b builder) compile(ctx context.Context, s suite, dir string) error {
 	if _, err := goCommand(ctx, dir, "test", "-c", "-vet=off", "-tags=netgo,osusergo,"+s.tags, "-o", b.binary(s), "./"+s.dir); err != nil {
 		return err
 	}
-	return os.WriteFile(b.binary(s)+".stamp", []byte(s.from.stamp()), 0o644)
+	return os.WriteFile(b.binary(s)+".stamp", []byte(s.module.stamp()), 0o644)
 }

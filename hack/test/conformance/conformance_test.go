@@ -14,7 +14,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func parse(t *testing.T, text string) []exception {
 	t.Helper()
-	list, err := parseLeftOut(text)
+	list, err := parseExceptions(text)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -22,35 +22,35 @@ func parse(t *testing.T, text string) []exception {
 }
 
 // The checked-in exception lists are well formed, and name only suites that exist.
-func TestLeftOutIsReadable(t *testing.T) {
-	list := parse(t, leftOutText)
+func TestExceptionListsAreValid(t *testing.T) {
+	list := parse(t, exceptionsText)
 	if len(list) == 0 {
 		t.Fatal("nothing was read")
 	}
-	if err := knownSuites(list); err != nil {
+	if err := validateSuiteNames(list); err != nil {
 		t.Fatal(err)
 	}
-	more := parse(t, leftOutOfKeyspacesText)
-	if err := knownSuites(more); err != nil || len(more) == 0 {
+	more := parse(t, keyspaceExceptionsText)
+	if err := validateSuiteNames(more); err != nil || len(more) == 0 {
 		t.Errorf("%d lines for keyspaces were read, %v", len(more), err)
 	}
 }
 
-func TestLeftOutRefuses(t *testing.T) {
+func TestInvalidExceptionsAreRejected(t *testing.T) {
 	for _, text := range []string{"e2e out TestA", "e2e sometimes TestA because", "e2e out Test( because", "e2e may TestA/sub because"} {
-		if list, err := parseLeftOut(text); err == nil {
+		if list, err := parseExceptions(text); err == nil {
 			t.Errorf("%q was read as %+v", text, list)
 		}
 	}
-	if err := knownSuites(parse(t, "e3e out TestA because")); err == nil {
+	if err := validateSuiteNames(parse(t, "e3e out TestA because")); err == nil {
 		t.Error("a suite that does not exist was taken")
 	}
 }
 
-func TestJudge(t *testing.T) {
+func TestPlanTests(t *testing.T) {
 	tests := []string{"TestA", "TestAB", "TestC", "TestD"}
 	subtests := func(name string) bool { return name == "one_case" }
-	got, err := judge("e2e", tests, parse(t, `# why
+	got, err := planTests("e2e", tests, parse(t, `# why
 		e2e out TestA because
 		common out TestC because
 		e2e may TestA.+ it is slow
@@ -59,27 +59,27 @@ func TestJudge(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, want := range map[string]standing{"TestA": isOut, "TestAB": mayFail, "TestC": mustPass} {
-		if got.standings[name] != want {
-			t.Errorf("%s is %v, want %v", name, got.standings[name], want)
+	for name, want := range map[string]expectation{"TestA": excluded, "TestAB": mayFail, "TestC": mustPass} {
+		if got.expectations[name] != want {
+			t.Errorf("%s is %v, want %v", name, got.expectations[name], want)
 		}
 	}
 	if want := "^TestC$/^one_case$|^TestD$/^one_case$"; got.skip != want {
 		t.Errorf("skipped is %s, want %s", got.skip, want)
 	}
-	for what, text := range map[string]string{
+	for label, text := range map[string]string{
 		"a name without a test":    "e2e out TestB because",
 		"a subtest without a test": "e2e out TestB/one_case because",
 		"a subtest that is none":   "e2e out TestA/another because",
 		"a test listed twice":      "e2e out TestA because\ne2e may TestA.* because",
 	} {
-		if got, err := judge("e2e", tests, parse(t, text), subtests); err == nil {
-			t.Errorf("%s: %v", what, got)
+		if got, err := planTests("e2e", tests, parse(t, text), subtests); err == nil {
+			t.Errorf("%s: %v", label, got)
 		}
 	}
 }
 
-func TestOutcomeOf(t *testing.T) {
+func TestParseOutcome(t *testing.T) {
 	for log, want := range map[string]outcome{
 		"=== RUN   TestA\n--- PASS: TestA (0.10s)\nPASS\n":                 passed,
 		"=== RUN   TestA\nno end of line--- PASS: TestA (0.10s)\nPASS\n":   passed,
@@ -90,7 +90,7 @@ func TestOutcomeOf(t *testing.T) {
 		"panic: test timed out after 5m0s\n":                               failed,
 		"--- PASS: TestA (0.10s)\nleaked goroutines\nexit status 1\n":      passed,
 	} {
-		if got := outcomeOf("TestA", log); got != want {
+		if got := parseOutcome("TestA", log); got != want {
 			t.Errorf("%q: %v, want %v", log, got, want)
 		}
 	}
@@ -100,8 +100,8 @@ func TestOutcomeOf(t *testing.T) {
 // that are allowed to fail are only counted.
 func TestTally(t *testing.T) {
 	a := tally{suite: "e2e"}
-	a.leftOut()
-	a.add(result{name: "A", outcome: passed, tries: 2}, mustPass)
+	a.addExcluded()
+	a.add(result{name: "A", outcome: passed, attempts: 2}, mustPass)
 	a.add(result{name: "B", outcome: failed}, mustPass)
 	a.add(result{name: "C", outcome: failed}, mayFail)
 	a.add(result{name: "D", outcome: skipped}, mustPass)
@@ -109,7 +109,7 @@ func TestTally(t *testing.T) {
 	if got, want := a.String(), "e2e: 1 passed, 2 failed, 3 skipped of 6"; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
-	if got := strings.Join(a.bad, ","); got != "B,D (skipped itself, but is not listed in left-out.txt)" {
+	if got := strings.Join(a.unexpected, ","); got != "B,D (skipped itself, but is not listed in left-out.txt)" {
 		t.Errorf("bad are %s", got)
 	}
 	if len(a.retried) != 1 || a.retried[0] != "A" {
@@ -128,7 +128,7 @@ func TestMemberArgs(t *testing.T) {
 	if got != want {
 		t.Errorf("%s\nwant %s", got, want)
 	}
-	if got := flagOf([]string{"--a=1", "--b=2"}, "b"); got != "2" {
+	if got := flagValue([]string{"--a=1", "--b=2"}, "b"); got != "2" {
 		t.Errorf("the flag is %q", got)
 	}
 }
@@ -159,18 +159,18 @@ func TestReplaceIn(t *testing.T) {
 
 func TestSelections(t *testing.T) {
 	for name := range groups {
-		if in, err := selection(name, ""); err != nil || in("Test") {
+		if in, err := selectionFilter(name, ""); err != nil || in("Test") {
 			t.Errorf("group %s takes a name that is none, or %v", name, err)
 		}
 	}
-	if _, err := selection("nosuch", ""); err == nil {
+	if _, err := selectionFilter("nosuch", ""); err == nil {
 		t.Error("a group that does not exist was taken")
 	}
-	if _, err := selection("kv", "Test"); err == nil {
+	if _, err := selectionFilter("kv", "Test"); err == nil {
 		t.Error("a group and a pattern were taken at once")
 	}
 	for pattern, want := range map[string]bool{"": true, "Put": true, "^Put": false} {
-		if in, err := selection("", pattern); err != nil || in("TestPut") != want {
+		if in, err := selectionFilter("", pattern); err != nil || in("TestPut") != want {
 			t.Errorf("%q: %v, want %v", pattern, err, want)
 		}
 	}
@@ -178,7 +178,7 @@ func TestSelections(t *testing.T) {
 
 func TestFastSubset(t *testing.T) {
 	s := suite{fast: "TestA.*|TestB", slow: "TestAB"}
-	in, err := s.isFast(false)
+	in, err := s.fastFilter(false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -189,8 +189,8 @@ func TestFastSubset(t *testing.T) {
 	}
 	for _, s := range suites {
 		for _, inKeyspace := range []bool{false, true} {
-			if _, err := s.isFast(inKeyspace); err != nil || s.tests == 0 {
-				t.Errorf("suite %s: %d tests, %v", s.name, s.tests, err)
+			if _, err := s.fastFilter(inKeyspace); err != nil || s.testCount == 0 {
+				t.Errorf("suite %s: %d tests, %v", s.name, s.testCount, err)
 			}
 		}
 	}

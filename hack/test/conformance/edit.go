@@ -19,7 +19,7 @@ var (
 	//go:embed insert/etcd.conf.yml
 	exampleConfig []byte
 	//go:embed edit.go
-	editor []byte
+	editSource []byte
 )
 
 // edit patches the module's copy in dir so that it can be built.

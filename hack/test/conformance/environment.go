@@ -15,12 +15,12 @@ type environment struct {
 	settings settings
 	builder  builder
 	// label identifies the server and its engine in output and in directory names.
-	what string
+	label string
 	// logDir holds the tests' output, and tempDir their temporary files. binDir holds the binaries that
 	// etcd's tests start: the server under the name etcd, etcdctl and etcdutl.
-	out, temp, bins string
-	shown           string
-	lock            *os.File
+	logDir, tempDir, binDir string
+	mountPoint              string
+	lock                    *os.File
 }
 
 func newEnvironment(s settings) (e *environment, err error) {
@@ -29,33 +29,33 @@ func newEnvironment(s settings) (e *environment, err error) {
 			return nil, err
 		}
 	}
-	e = &environment{settings: s, what: filepath.Base(s.server)}
+	e = &environment{settings: s, label: filepath.Base(s.server)}
 	if s.engine != "" {
-		e.what += "-" + s.engine
+		e.label += "-" + s.engine
 	}
 	if s.keyspace {
-		e.what += "-keyspace"
+		e.label += "-keyspace"
 	}
-	e.builder = builder{scratch: s.scratch, say: func(format string, args ...any) { fmt.Printf("    "+format+"\n", args...) }}
-	e.out, e.temp, e.bins = filepath.Join(s.scratch, "out", e.what), filepath.Join(s.scratch, "t"), filepath.Join(s.scratch, "run-"+e.what)
+	e.builder = builder{scratch: s.scratch, logf: func(format string, args ...any) { fmt.Printf("    "+format+"\n", args...) }}
+	e.logDir, e.tempDir, e.binDir = filepath.Join(s.scratch, "out", e.label), filepath.Join(s.scratch, "t"), filepath.Join(s.scratch, "run-"+e.label)
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	if e.shown, err = shownFolder(self, s.scratch, s.server, s.etcdctl, s.etcdutl); err != nil {
+	if e.mountPoint, err = findMountPoint(self, s.scratch, s.server, s.etcdctl, s.etcdutl); err != nil {
 		return nil, err
 	}
 	if err := os.MkdirAll(s.scratch, 0o755); err != nil {
 		return nil, err
 	}
-	if err := e.takeLock(); err != nil {
+	if err := e.acquireLock(); err != nil {
 		return nil, err
 	}
-	return e, errors.Join(os.RemoveAll(e.temp), os.MkdirAll(e.temp, 0o755), os.MkdirAll(e.out, 0o755), e.linkBins())
+	return e, errors.Join(os.RemoveAll(e.tempDir), os.MkdirAll(e.tempDir, 0o755), os.MkdirAll(e.logDir, 0o755), e.linkBins())
 }
 
 // acquireLock locks the scratch directory, so that a concurrent run waits until this one has finished.
-func (e *environment) takeLock() (err error) {
+func (e *environment) acquireLock() (err error) {
 	if e.lock, err = os.OpenFile(filepath.Join(e.settings.scratch, "lock"), os.O_CREATE|os.O_RDWR, 0o644); err != nil {
 		return err
 	}
@@ -67,12 +67,12 @@ func (e *environment) takeLock() (err error) {
 }
 
 func (e *environment) close() {
-	_ = os.RemoveAll(e.temp) // best effort; the next run also removes it
+	_ = os.RemoveAll(e.tempDir) // best effort; the next run also removes it
 	e.lock.Close()
 }
 
 func (e *environment) linkBins() error {
-	if err := errors.Join(os.RemoveAll(e.bins), os.MkdirAll(e.bins, 0o755)); err != nil {
+	if err := errors.Join(os.RemoveAll(e.binDir), os.MkdirAll(e.binDir, 0o755)); err != nil {
 		return err
 	}
 	links := map[string]string{serverName: e.settings.server, "etcdctl": e.settings.etcdctl, "etcdutl": e.settings.etcdutl}
@@ -87,18 +87,18 @@ func (e *environment) linkBins() error {
 		if info, err := os.Stat(target); err != nil || info.Mode()&0o111 == 0 {
 			return fmt.Errorf("%s is not an executable: %w", target, err)
 		}
-		if err := os.Symlink(target, filepath.Join(e.bins, name)); err != nil {
+		if err := os.Symlink(target, filepath.Join(e.binDir, name)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (e *environment) runner(s suite, skip string) (*runner, error) {
+func (e *environment) newRunner(s suite, skip string) (*runner, error) {
 	r := &runner{
-		suite: s, binary: e.builder.binary(s), root: s.from.copyOf(e.settings.scratch),
-		temp: e.temp, out: filepath.Join(e.out, s.name), shown: e.shown,
-		env: []string{"CONFORMANCE_SERVER=" + filepath.Join(e.bins, serverName)},
+		suite: s, binary: e.builder.binary(s), root: s.module.copyDir(e.settings.scratch),
+		tempDir: e.tempDir, logDir: filepath.Join(e.logDir, s.name), mountPoint: e.mountPoint,
+		env: []string{"CONFORMANCE_SERVER=" + filepath.Join(e.binDir, serverName)},
 	}
 	if e.settings.keyspace {
 		r.hosts = hostsFile
@@ -110,19 +110,19 @@ func (e *environment) runner(s suite, skip string) (*runner, error) {
 	if e.settings.engine != "" {
 		r.env = append(r.env, "ETCD_STORAGE_ENGINE="+e.settings.engine)
 	}
-	if s.etcdBins {
-		r.flags = append(r.flags, "-bin-dir="+e.bins)
+	if s.needsBinDir {
+		r.flags = append(r.flags, "-bin-dir="+e.binDir)
 	}
 	if skip != "" {
 		r.flags = append(r.flags, "-test.skip="+skip)
 	}
-	return r, errors.Join(os.RemoveAll(r.out), os.MkdirAll(r.out, 0o755))
+	return r, errors.Join(os.RemoveAll(r.logDir), os.MkdirAll(r.logDir, 0o755))
 }
 
 // runTests runs tests in parallel, and calls report as each one finishes. A returned error is an
 // infrastructure error, not a test failure, and aborts the run.
 func (e *environment) runTests(ctx context.Context, s suite, names []string, skip string, report func(result)) error {
-	r, err := e.runner(s, skip)
+	r, err := e.newRunner(s, skip)
 	if err != nil {
 		return err
 	}
@@ -162,16 +162,16 @@ func (e *environment) runTests(ctx context.Context, s suite, names []string, ski
 // failureLines is the number of trailing log lines that are printed for a failed test.
 const failureLines = 25
 
-func (e *environment) show(r result, count string, as standing) {
+func (e *environment) printResult(r result, count string, expect expectation) {
 	note := ""
-	if r.tries > 1 {
-		note = fmt.Sprintf(" (attempt %d)", r.tries)
+	if r.attempts > 1 {
+		note = fmt.Sprintf(" (attempt %d)", r.attempts)
 	}
-	if r.outcome == failed && as == mayFail {
+	if r.outcome == failed && expect == mayFail {
 		note += " (allowed to fail)"
 	}
 	fmt.Printf("%7s  %s %6.1f s  %s%s\n", count, r.outcome, r.seconds, r.name, note)
-	if r.outcome != failed || as == mayFail {
+	if r.outcome != failed || expect == mayFail {
 		return
 	}
 	if text, err := os.ReadFile(r.log); err == nil {

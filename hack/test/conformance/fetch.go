@@ -41,18 +41,18 @@ func (m module) download(ctx context.Context, scratch string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	var answer struct{ Dir, Sum string }
-	if err := json.Unmarshal(out, &answer); err != nil {
+	var info struct{ Dir, Sum string }
+	if err := json.Unmarshal(out, &info); err != nil {
 		return "", err
 	}
-	if answer.Sum != m.sum {
-		return "", fmt.Errorf("%s@%s has checksum %s, want %s", m.path, m.version, answer.Sum, m.sum)
+	if info.Sum != m.sum {
+		return "", fmt.Errorf("%s@%s has checksum %s, want %s", m.path, m.version, info.Sum, m.sum)
 	}
-	return answer.Dir, nil
+	return info.Dir, nil
 }
 
 // copyDir returns the directory of the module's patched copy.
-func (m module) copyOf(scratch string) string {
+func (m module) copyDir(scratch string) string {
 	return filepath.Join(scratch, "src", strings.ReplaceAll(strings.TrimSuffix(m.path, "/v3"), "/", "-"))
 }
 

@@ -15,17 +15,17 @@ import (
 
 // initSubcommand is the first argument that makes this binary act as the init process (PID 1) of a test's
 // namespaces.
-const insideWord = "inside-namespaces"
+const initSubcommand = "inside-namespaces"
 
 // isolatedCommand returns a command that re-executes this binary as PID 1 of new namespaces. The child
 // bind-mounts privateDir on mountPoint and runs argv in dir. All processes in the namespaces are killed when
 // ctx is done or this process exits.
-func isolated(ctx context.Context, private, shownAs, dir string, argv []string) *exec.Cmd {
+func isolatedCommand(ctx context.Context, privateDir, mountPoint, dir string, argv []string) *exec.Cmd {
 	self, err := os.Executable()
 	if err != nil {
 		self = os.Args[0]
 	}
-	cmd := exec.CommandContext(ctx, self, append([]string{insideWord, private, shownAs, dir}, argv...)...)
+	cmd := exec.CommandContext(ctx, self, append([]string{initSubcommand, privateDir, mountPoint, dir}, argv...)...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWPID | unix.CLONE_NEWIPC | unix.CLONE_NEWNS,
 		Pdeathsig:  syscall.SIGKILL,
@@ -39,13 +39,13 @@ func isolated(ctx context.Context, private, shownAs, dir string, argv []string) 
 }
 
 // runInit is the main function of PID 1 in the namespaces. It returns the command's exit code.
-func runInside(args []string) int {
+func runInit(args []string) int {
 	if len(args) < 4 {
-		fmt.Fprintln(os.Stderr, "conformance: too few arguments for "+insideWord)
+		fmt.Fprintln(os.Stderr, "conformance: too few arguments for "+initSubcommand)
 		return 2
 	}
-	private, shownAs, dir, argv := args[0], args[1], args[2], args[3:]
-	if err := enter(private, shownAs); err != nil {
+	privateDir, mountPoint, dir, argv := args[0], args[1], args[2], args[3:]
+	if err := setUpNamespaces(privateDir, mountPoint); err != nil {
 		fmt.Fprintln(os.Stderr, "conformance: set up namespaces:", err)
 		return 2
 	}
@@ -58,17 +58,17 @@ func runInside(args []string) int {
 }
 
 // setUpNamespaces creates the mounts that a test needs, and brings up the loopback device.
-func enter(private, shownAs string) error {
+func setUpNamespaces(privateDir, mountPoint string) error {
 	if err := unix.Mount("none", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make mounts private: %w", err)
 	}
 	if err := unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
 		return fmt.Errorf("mount /proc: %w", err)
 	}
-	if err := unix.Mount(private, shownAs, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
-		return fmt.Errorf("mount %s as %s: %w", private, shownAs, err)
+	if err := unix.Mount(privateDir, mountPoint, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
+		return fmt.Errorf("mount %s as %s: %w", privateDir, mountPoint, err)
 	}
-	if hosts := filepath.Join(private, hostsName); isFile(hosts) {
+	if hosts := filepath.Join(privateDir, hostsName); isFile(hosts) {
 		if err := unix.Mount(hosts, "/etc/hosts", "", unix.MS_BIND, ""); err != nil {
 			return fmt.Errorf("mount /etc/hosts: %w", err)
 		}
@@ -117,7 +117,7 @@ func reap(pid int) int {
 
 // findMountPoint returns a standard directory on which a test's private directory can be mounted without
 // hiding any of the needed paths. The name is short because it becomes part of Unix socket paths.
-func shownFolder(needed ...string) (string, error) {
+func findMountPoint(needed ...string) (string, error) {
 	for _, dir := range []string{"/mnt", "/srv", "/media", "/opt"} {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 			continue

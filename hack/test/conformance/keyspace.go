@@ -45,7 +45,7 @@ func memberArgs(args []string, socket string) []string {
 }
 
 // flagValue returns the value of the flag --name in args, or "" if it is not set.
-func flagOf(args []string, name string) string {
+func flagValue(args []string, name string) string {
 	for _, a := range args {
 		if value, ok := strings.CutPrefix(a, "--"+name+"="); ok {
 			return value

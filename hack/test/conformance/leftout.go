@@ -9,34 +9,34 @@ import (
 
 var (
 	//go:embed left-out.txt
-	leftOutText string
+	exceptionsText string
 	//go:embed left-out-keyspace.txt
-	leftOutOfKeyspacesText string
+	keyspaceExceptionsText string
 )
 
 // expectation says whether a test is run, and which outcomes are acceptable.
-type standing int
+type expectation int
 
 const (
-	mustPass  standing = iota
-	isOut              // the test is not run
-	skipsSelf          // the test is expected to skip itself
-	mayFail            // the test is run, but is allowed to fail
+	mustPass  expectation = iota
+	excluded              // the test is not run
+	skipsSelf             // the test is expected to skip itself
+	mayFail               // the test is run, but is allowed to fail
 )
 
-var standings = map[string]standing{"out": isOut, "skips": skipsSelf, "may": mayFail}
+var expectationsByKeyword = map[string]expectation{"out": excluded, "skips": skipsSelf, "may": mayFail}
 
 // exception is one line of left-out.txt: tests that are not required to pass, and the reason.
 type exception struct {
-	suite string
-	as    standing
-	name  *regexp.Regexp
+	suite  string
+	expect expectation
+	name   *regexp.Regexp
 	// subtest is the name of the excluded subtest, or empty if the exception covers the whole test.
-	sub    string
-	reason string
+	subtest string
+	reason  string
 }
 
-func parseLeftOut(text string) ([]exception, error) {
+func parseExceptions(text string) ([]exception, error) {
 	var list []exception
 	for i, line := range strings.Split(text, "\n") {
 		line = strings.TrimSpace(line)
@@ -47,26 +47,26 @@ func parseLeftOut(text string) ([]exception, error) {
 		if len(f) < 4 {
 			return nil, fmt.Errorf("line %d: want SUITE out|skips|may NAME REASON", i+1)
 		}
-		as, ok := standings[f[1]]
+		expect, ok := expectationsByKeyword[f[1]]
 		if !ok {
 			return nil, fmt.Errorf("line %d: %q is not one of out, skips, may", i+1, f[1])
 		}
 		test, sub, _ := strings.Cut(f[2], "/")
-		if sub != "" && as != isOut {
+		if sub != "" && expect != excluded {
 			return nil, fmt.Errorf("line %d: only \"out\" is supported for a subtest", i+1)
 		}
-		name, err := whole(test)
+		name, err := compileAnchored(test)
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", i+1, err)
 		}
-		list = append(list, exception{suite: f[0], as: as, name: name, sub: sub, reason: strings.Join(f[3:], " ")})
+		list = append(list, exception{suite: f[0], expect: expect, name: name, subtest: sub, reason: strings.Join(f[3:], " ")})
 	}
 	return list, nil
 }
 
 // testPlan holds the expectation for each test of a suite.
-type verdict struct {
-	standings map[string]standing
+type testPlan struct {
+	expectations map[string]expectation
 	// skip is the -test.skip pattern of the excluded subtests, or empty if there are none.
 	skip string
 }
@@ -74,8 +74,8 @@ type verdict struct {
 // planTests applies the exceptions to a suite's tests. It returns an error if an exception matches no test,
 // or if two exceptions match the same test. hasSubtest reports whether the suite has a subtest with the given
 // name.
-func judge(suite string, tests []string, list []exception, hasSubtest func(name string) bool) (verdict, error) {
-	v := verdict{standings: map[string]standing{}}
+func planTests(suite string, tests []string, list []exception, hasSubtest func(name string) bool) (testPlan, error) {
+	v := testPlan{expectations: map[string]expectation{}}
 	var skips []string
 	for _, e := range list {
 		if e.suite != suite {
@@ -87,17 +87,17 @@ func judge(suite string, tests []string, list []exception, hasSubtest func(name 
 				continue
 			}
 			matches++
-			if e.sub != "" {
-				skips = append(skips, "^"+t+"$/^"+regexp.QuoteMeta(e.sub)+"$")
+			if e.subtest != "" {
+				skips = append(skips, "^"+t+"$/^"+regexp.QuoteMeta(e.subtest)+"$")
 				continue
 			}
-			if _, twice := v.standings[t]; twice {
+			if _, twice := v.expectations[t]; twice {
 				return v, fmt.Errorf("left-out.txt: two lines match %s %s", suite, t)
 			}
-			v.standings[t] = e.as
+			v.expectations[t] = e.expect
 		}
-		if matches == 0 || e.sub != "" && !hasSubtest(e.sub) {
-			return v, fmt.Errorf("left-out.txt: no test in suite %s matches %s %s", suite, e.name, e.sub)
+		if matches == 0 || e.subtest != "" && !hasSubtest(e.subtest) {
+			return v, fmt.Errorf("left-out.txt: no test in suite %s matches %s %s", suite, e.name, e.subtest)
 		}
 	}
 	v.skip = strings.Join(skips, "|")

@@ -32,14 +32,14 @@ type settings struct {
 const testsPerCore = 2
 
 func main() {
-	if len(os.Args) > 1 && os.Args[1] == insideWord {
-		os.Exit(runInside(os.Args[2:]))
+	if len(os.Args) > 1 && os.Args[1] == initSubcommand {
+		os.Exit(runInit(os.Args[2:]))
 	}
 	if filepath.Base(os.Args[0]) == serverName {
 		exit(runServer(os.Args))
 	}
-	if len(os.Args) == 5 && os.Args[1] == neighborsWord {
-		exit(neighbors{program: os.Args[2], socket: os.Args[3], quota: os.Args[4]}.run(os.Stdin))
+	if len(os.Args) == 5 && os.Args[1] == neighborsSubcommand {
+		exit(neighbors{binary: os.Args[2], socket: os.Args[3], quota: os.Args[4]}.run(os.Stdin))
 	}
 	var s settings
 	flag.StringVar(&s.server, "server", "", "path to the server binary")
@@ -74,47 +74,47 @@ func exit(err error) {
 	os.Exit(0)
 }
 
-var errTests = errors.New("required tests failed")
+var errTestsFailed = errors.New("required tests failed")
 
 func run(ctx context.Context, s settings) error {
 	if s.server == "" || s.etcdctl == "" || s.etcdutl == "" || s.scratch == "" || s.parallel < 1 {
 		return errors.New("-server, -etcdctl, -etcdutl and -scratch are required; `make conformance` sets them")
 	}
-	text := leftOutText
+	text := exceptionsText
 	if s.keyspace {
-		text += leftOutOfKeyspacesText
+		text += keyspaceExceptionsText
 	}
-	exceptions, err := parseLeftOut(text)
+	exceptions, err := parseExceptions(text)
 	if err != nil {
 		return fmt.Errorf("left-out.txt: %w", err)
 	}
-	if err := knownSuites(exceptions); err != nil {
+	if err := validateSuiteNames(exceptions); err != nil {
 		return err
 	}
-	wanted := slices.DeleteFunc(slices.Clone(suites), func(t suite) bool { return s.suite != "" && s.suite != t.name || s.fast && t.fast == "" })
-	if len(wanted) == 0 {
+	selected := slices.DeleteFunc(slices.Clone(suites), func(t suite) bool { return s.suite != "" && s.suite != t.name || s.fast && t.fast == "" })
+	if len(selected) == 0 {
 		return fmt.Errorf("no such suite: %s", s.suite)
 	}
-	return runAll(ctx, s, wanted, exceptions)
+	return runAll(ctx, s, selected, exceptions)
 }
 
 // runAll runs the suites on each engine, and prints a summary last, so that it is visible in truncated logs.
-func runAll(ctx context.Context, s settings, wanted []suite, exceptions []exception) error {
+func runAll(ctx context.Context, s settings, selected []suite, exceptions []exception) error {
 	begin, ok := time.Now(), true
-	var ran []string
+	var summary []string
 	for _, engine := range strings.Split(s.engine, ",") {
-		on := s
-		on.engine = engine
-		what, tallies, err := runOn(ctx, on, wanted, exceptions)
+		engineSettings := s
+		engineSettings.engine = engine
+		label, tallies, err := runOnEngine(ctx, engineSettings, selected, exceptions)
 		if err != nil {
 			return err
 		}
 		for _, t := range tallies {
-			ran = append(ran, fmt.Sprintf("%s, %s", what, t))
-			ok = ok && len(t.bad) == 0
+			summary = append(summary, fmt.Sprintf("%s, %s", label, t))
+			ok = ok && len(t.unexpected) == 0
 		}
 	}
-	if len(ran) == 0 {
+	if len(summary) == 0 {
 		return errors.New("no tests match the selection")
 	}
 	reasons := "hack/test/conformance/left-out.txt"
@@ -122,30 +122,30 @@ func runAll(ctx context.Context, s settings, wanted []suite, exceptions []except
 		reasons += " and left-out-keyspace.txt"
 	}
 	fmt.Printf("\nfinished in %d s; the reasons for skipped tests are in %s:\n", int(time.Since(begin).Seconds()), reasons)
-	for _, line := range ran {
+	for _, line := range summary {
 		fmt.Println("  " + line)
 	}
 	if !ok {
-		return errTests
+		return errTestsFailed
 	}
 	return nil
 }
 
 // runOnEngine runs the suites on one storage engine.
-func runOn(ctx context.Context, s settings, wanted []suite, exceptions []exception) (what string, tallies []*tally, err error) {
+func runOnEngine(ctx context.Context, s settings, selected []suite, exceptions []exception) (label string, tallies []*tally, err error) {
 	e, err := newEnvironment(s)
 	if err != nil {
 		return "", nil, err
 	}
 	defer e.close()
-	if err := e.builder.build(ctx, wanted); err != nil {
+	if err := e.builder.build(ctx, selected); err != nil {
 		return "", nil, err
 	}
-	tallies, err = e.judge(ctx, wanted, exceptions)
-	return e.what, tallies, err
+	tallies, err = e.runSuites(ctx, selected, exceptions)
+	return e.label, tallies, err
 }
 
-func knownSuites(exceptions []exception) error {
+func validateSuiteNames(exceptions []exception) error {
 	for _, x := range exceptions {
 		if !slices.ContainsFunc(suites, func(s suite) bool { return s.name == x.suite }) {
 			return fmt.Errorf("left-out.txt: unknown suite %s", x.suite)
@@ -155,8 +155,8 @@ func knownSuites(exceptions []exception) error {
 }
 
 // runSuites runs the suites, and lists the tests that failed or needed a retry.
-func (e *environment) judge(ctx context.Context, wanted []suite, exceptions []exception) (tallies []*tally, err error) {
-	for _, s := range wanted {
+func (e *environment) runSuites(ctx context.Context, selected []suite, exceptions []exception) (tallies []*tally, err error) {
+	for _, s := range selected {
 		t, err := e.runSuite(ctx, s, exceptions)
 		if err != nil {
 			return nil, fmt.Errorf("suite %s: %w", s.name, err)
@@ -170,28 +170,28 @@ func (e *environment) judge(ctx context.Context, wanted []suite, exceptions []ex
 		for _, name := range t.retried {
 			fmt.Printf("%s: test passed only on retry: %s\n", t.suite, name)
 		}
-		for _, name := range t.bad {
+		for _, name := range t.unexpected {
 			fmt.Printf("%s: required test did not pass: %s\n", t.suite, name)
 		}
 	}
-	fmt.Printf("%s: logs in %s\n", e.what, e.out)
+	fmt.Printf("%s: logs in %s\n", e.label, e.logDir)
 	return tallies, nil
 }
 
 // runSuite runs the selected tests of a suite. It returns nil if none are selected.
 func (e *environment) runSuite(ctx context.Context, s suite, exceptions []exception) (*tally, error) {
-	all, err := e.list(ctx, s)
+	all, err := e.listTests(ctx, s)
 	if err != nil {
 		return nil, err
 	}
-	if len(all) != s.tests {
-		return nil, fmt.Errorf("found %d tests, but suites.go expects %d", len(all), s.tests)
+	if len(all) != s.testCount {
+		return nil, fmt.Errorf("found %d tests, but suites.go expects %d", len(all), s.testCount)
 	}
-	v, err := judge(s.name, all, exceptions, e.subtests(s))
+	v, err := planTests(s.name, all, exceptions, e.subtestFinder(s))
 	if err != nil {
 		return nil, err
 	}
-	wanted, err := e.wanted(s)
+	selected, err := e.testFilter(s)
 	if err != nil {
 		return nil, err
 	}
@@ -199,9 +199,9 @@ func (e *environment) runSuite(ctx context.Context, s suite, exceptions []except
 	var names []string
 	for _, name := range all {
 		switch {
-		case !wanted(name):
-		case v.standings[name] == isOut:
-			t.leftOut()
+		case !selected(name):
+		case v.expectations[name] == excluded:
+			t.addExcluded()
 		default:
 			names = append(names, name)
 		}
@@ -209,30 +209,30 @@ func (e *environment) runSuite(ctx context.Context, s suite, exceptions []except
 	if len(names) == 0 {
 		return nil, nil
 	}
-	fmt.Printf("==> suite %s: %d tests on %s\n", s.name, len(names), e.what)
+	fmt.Printf("==> suite %s: %d tests on %s\n", s.name, len(names), e.label)
 	begin, done := time.Now(), 0
 	err = e.runTests(ctx, s, names, v.skip, func(r result) {
 		done++
-		t.add(r, v.standings[r.name])
-		e.show(r, fmt.Sprintf("%d/%d", done, len(names)), v.standings[r.name])
+		t.add(r, v.expectations[r.name])
+		e.printResult(r, fmt.Sprintf("%d/%d", done, len(names)), v.expectations[r.name])
 	})
 	fmt.Printf("    suite %s took %d s\n", s.name, int(time.Since(begin).Seconds()))
 	return t, err
 }
 
 // testFilter returns a function that reports whether a test of the suite is selected.
-func (e *environment) wanted(s suite) (func(name string) bool, error) {
+func (e *environment) testFilter(s suite) (func(name string) bool, error) {
 	if e.settings.fast {
-		return s.isFast(e.settings.keyspace)
+		return s.fastFilter(e.settings.keyspace)
 	}
-	return selection(e.settings.group, e.settings.match)
+	return selectionFilter(e.settings.group, e.settings.match)
 }
 
 // subtestFinder returns a function that reports whether the suite has a subtest. The function searches the
 // source code, because excluded subtests never run and -test.list shows only top-level tests.
-func (e *environment) subtests(s suite) func(name string) bool {
+func (e *environment) subtestFinder(s suite) func(name string) bool {
 	return func(name string) bool {
-		files, err := filepath.Glob(filepath.Join(s.from.copyOf(e.settings.scratch), s.dir, "*_test.go"))
+		files, err := filepath.Glob(filepath.Join(s.module.copyDir(e.settings.scratch), s.dir, "*_test.go"))
 		if err != nil {
 			return false
 		}
@@ -245,9 +245,9 @@ func (e *environment) subtests(s suite) func(name string) bool {
 }
 
 // listTests returns the sorted names of the suite's top-level tests.
-func (e *environment) list(ctx context.Context, s suite) ([]string, error) {
+func (e *environment) listTests(ctx context.Context, s suite) ([]string, error) {
 	cmd := exec.CommandContext(ctx, e.builder.binary(s), "-test.list=.")
-	cmd.Dir = filepath.Join(s.from.copyOf(e.settings.scratch), s.dir)
+	cmd.Dir = filepath.Join(s.module.copyDir(e.settings.scratch), s.dir)
 	out, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("list tests: %w", err)

@@ -17,7 +17,7 @@ import (
 
 // neighborsSubcommand is the first argument that makes this binary create keyspaces on a member and generate
 // background load in some of them.
-const neighborsWord = "busy-neighbors"
+const neighborsSubcommand = "busy-neighbors"
 
 // busyKeyspaces receive background load while the suite runs.
 var busyKeyspaces = []string{"busy-1", "busy-2"}
@@ -37,17 +37,17 @@ const (
 type neighbors struct {
 	// binary is the server binary, whose keyspace subcommand creates the keyspaces. socket is the Unix socket
 	// on which the member listens for these clients.
-	program, socket string
+	binary, socket string
 	// quota is the member's --quota-backend-bytes, or empty for the default.
 	quota string
 }
 
 // run copies the member's output to stdout until the member exits. It delays the ready line until the
 // keyspaces exist.
-func (n neighbors) run(printed io.Reader) error {
+func (n neighbors) run(memberOutput io.Reader) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	lines := bufio.NewReader(printed)
+	lines := bufio.NewReader(memberOutput)
 	for {
 		line, err := lines.ReadString('\n')
 		switch {
@@ -56,7 +56,7 @@ func (n neighbors) run(printed io.Reader) error {
 				fmt.Println("conformance:", err)
 			}
 			for _, name := range busyKeyspaces {
-				go n.keepBusy(ctx, name)
+				go n.generateLoad(ctx, name)
 			}
 		case strings.Contains(line, stopLine):
 			cancel() // graceful shutdown waits for clients to disconnect
@@ -78,7 +78,7 @@ func (n neighbors) createKeyspaces(ctx context.Context) error {
 	if n.quota != "" { // the suite expects the member's quota to apply to its keyspace
 		settings = []string{"--quota-bytes=" + n.quota}
 	}
-	if there, err := n.create(ctx, suiteKeyspace, settings...); there || err != nil {
+	if existed, err := n.create(ctx, suiteKeyspace, settings...); existed || err != nil {
 		return err
 	}
 	for _, name := range busyKeyspaces {
@@ -91,12 +91,12 @@ func (n neighbors) createKeyspaces(ctx context.Context) error {
 
 // create creates a keyspace, and reports whether it already existed. It retries until createTimeout, because
 // a member logs that it is ready shortly before it listens, and there may be no leader yet.
-func (n neighbors) create(ctx context.Context, name string, settings ...string) (there bool, err error) {
+func (n neighbors) create(ctx context.Context, name string, settings ...string) (existed bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, createTimeout)
 	defer cancel()
 	args := append([]string{"keyspace", "create", name, "--endpoints=unix:" + n.socket}, settings...)
 	for {
-		out, err := exec.CommandContext(ctx, n.program, args...).CombinedOutput()
+		out, err := exec.CommandContext(ctx, n.binary, args...).CombinedOutput()
 		if err == nil || strings.Contains(string(out), "already") {
 			return err != nil, nil
 		}
@@ -110,7 +110,7 @@ func (n neighbors) create(ctx context.Context, name string, settings ...string) 
 
 // generateLoad runs puts, leases and a watch in a keyspace until ctx is done. It ignores errors, because
 // tests stop members on purpose.
-func (n neighbors) keepBusy(ctx context.Context, name string) {
+func (n neighbors) generateLoad(ctx context.Context, name string) {
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{"unix:" + n.socket}, Logger: zap.NewNop(),
 		DialOptions: []grpc.DialOption{grpc.WithAuthority(name + "." + keyspaceDomain)},

@@ -27,7 +27,7 @@ func (o outcome) String() string {
 
 // parseOutcome finds a test's outcome in the test binary's output. The result may follow an unterminated log
 // message on the same line.
-func outcomeOf(name, log string) outcome {
+func parseOutcome(name, log string) outcome {
 	end := regexp.MustCompile(`(?m)^(?:.*[^ ])?--- (PASS|SKIP|FAIL): ` + regexp.QuoteMeta(name) + ` \(`)
 	o := failed
 	for _, m := range end.FindAllStringSubmatch(log, -1) {
@@ -48,33 +48,33 @@ type tally struct {
 	suite                   string
 	passed, failed, skipped int
 	// unexpected lists the tests that were required to pass and did not.
-	bad []string
+	unexpected []string
 	// retried lists the tests that passed on the second attempt.
 	retried []string
 }
 
-func (t *tally) add(r result, as standing) {
+func (t *tally) add(r result, expect expectation) {
 	switch r.outcome {
 	case passed:
 		t.passed++
-		if r.tries > 1 {
+		if r.attempts > 1 {
 			t.retried = append(t.retried, r.name)
 		}
 	case skipped:
 		t.skipped++
-		if as != skipsSelf {
-			t.bad = append(t.bad, r.name+" (skipped itself, but is not listed in left-out.txt)")
+		if expect != skipsSelf {
+			t.unexpected = append(t.unexpected, r.name+" (skipped itself, but is not listed in left-out.txt)")
 		}
 	default:
 		t.failed++
-		if as != mayFail {
-			t.bad = append(t.bad, r.name)
+		if expect != mayFail {
+			t.unexpected = append(t.unexpected, r.name)
 		}
 	}
 }
 
 // addExcluded counts a test that is not run.
-func (t *tally) leftOut() { t.skipped++ }
+func (t *tally) addExcluded() { t.skipped++ }
 
 func (t *tally) String() string {
 	return fmt.Sprintf("%s: %d passed, %d failed, %d skipped of %d", t.suite, t.passed, t.failed, t.skipped, t.passed+t.failed+t.skipped)

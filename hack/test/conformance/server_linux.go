@@ -15,7 +15,7 @@ import (
 // runServer replaces this process with the server. It returns only on failure.
 func runServer(args []string) error {
 	member := filepath.Join(filepath.Dir(args[0]), memberName)
-	if strings.Contains(flagOf(args, "listen-client-urls"), suiteHost) { // a proxy does not have this flag
+	if strings.Contains(flagValue(args, "listen-client-urls"), suiteHost) { // a proxy does not have this flag
 		// Concurrent tests have the same PIDs in their namespaces, so put the socket in the working
 		// directory, which is private to this test.
 		dir, err := os.Getwd()
@@ -23,7 +23,7 @@ func runServer(args []string) error {
 			return err
 		}
 		socket := filepath.Join(dir, fmt.Sprintf("neighbors-%d", os.Getpid()))
-		if err := startNeighbors(member, socket, flagOf(args, "quota-backend-bytes")); err != nil {
+		if err := startNeighbors(member, socket, flagValue(args, "quota-backend-bytes")); err != nil {
 			return fmt.Errorf("start the background clients: %w", err)
 		}
 		args = append(args[:1:1], memberArgs(args[1:], socket)...)
@@ -42,7 +42,7 @@ func startNeighbors(args ...string) error {
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command(self, append([]string{neighborsWord}, args...)...)
+	cmd := exec.Command(self, append([]string{neighborsSubcommand}, args...)...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = r, os.Stdout, os.Stderr
 	// Use a new session, so that the child outlives the server's session and can print the remaining output.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}

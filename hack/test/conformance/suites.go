@@ -18,16 +18,16 @@ var (
 
 // suite is one upstream test package.
 type suite struct {
-	name string
-	from module
+	name   string
+	module module
 	// dir is the package's directory in the module, and tags are its build tags.
 	dir, tags string
 	// testCount is the expected number of top-level tests, which detects tests that go missing.
-	tests int
+	testCount int
 	// timeout is the time limit for one test.
 	timeout time.Duration
 	// needsBinDir is set if the tests start binaries from the directory in their -bin-dir flag.
-	etcdBins bool
+	needsBinDir bool
 	// fastEnv holds environment variables that shorten the tests in -fast mode.
 	fastEnv []string
 	// fast matches the tests that run in -fast mode, unless slow also matches them. Slow tests take long, or
@@ -39,7 +39,7 @@ type suite struct {
 
 var suites = []suite{
 	{
-		name: "common", from: etcdTests, dir: "common", tags: "e2e", tests: 95, timeout: 10 * time.Minute, etcdBins: true,
+		name: "common", module: etcdTests, dir: "common", tags: "e2e", testCount: 95, timeout: 10 * time.Minute, needsBinDir: true,
 		// Run each test with two cluster configurations instead of three, omitting auto-TLS.
 		fastEnv: []string{"E2E_TEST_MINIMAL=true"},
 		fast:    `Test.*`,
@@ -48,20 +48,20 @@ var suites = []suite{
 		fastInKeyspace: `TestKVPut|TestAuthWriteKey|TestMemberList`,
 	},
 	{
-		name: "e2e", from: etcdTests, dir: "e2e", tests: 220, timeout: 5 * time.Minute, etcdBins: true,
+		name: "e2e", module: etcdTests, dir: "e2e", testCount: 220, timeout: 5 * time.Minute, needsBinDir: true,
 		fast: groups["kv"] + `|TestCurlV3(KV|Watch|Lease|Lock|Election|Txn|Cluster|Maintenance(Hash|Status|Alarm)|Auth).*|TestHTTP.*|TestCtlV3(Watch|Lease|Elect|Snapshot)[A-Za-z]*`,
 		slow: `TestClusterVersion|TestCtlV3(Serializable|Linearizable)Read|TestCtlV3Lease.*TimeTo.*`,
 
 		fastInKeyspace: `TestCtlV3(Elect|Snapshot|WatchNoTLS)|TestCurlV3(LockOperations|MaintenanceHashKV)`,
 	},
 	{
-		name: "etcd3", from: apiserver, dir: "pkg/storage/etcd3", tests: 70, timeout: 10 * time.Minute,
+		name: "etcd3", module: apiserver, dir: "pkg/storage/etcd3", testCount: 70, timeout: 10 * time.Minute,
 		fast:           `Test.*`,
 		fastInKeyspace: `TestCreate|TestGuaranteedUpdate|TestGetListRecursivePrefix|TestConsistentList`,
 
 		slow: `TestWatch|TestCompact|Test(Create(Ready|Health)|RateLimitHealth|TimeTravelHealth)check|TestWatchChanSync`,
 	},
-	{name: "factory", from: apiserver, dir: "pkg/storage/storagebackend/factory", tests: 6, timeout: 10 * time.Minute},
+	{name: "factory", module: apiserver, dir: "pkg/storage/storagebackend/factory", testCount: 6, timeout: 10 * time.Minute},
 }
 
 // groups maps the values of -group to test name patterns. Tests that are in no group run only if -group is
@@ -83,22 +83,24 @@ var groups = map[string]string{
 }
 
 // compileAnchored compiles a regular expression that must match the entire name.
-func whole(pattern string) (*regexp.Regexp, error) { return regexp.Compile(`^(` + pattern + `)$`) }
+func compileAnchored(pattern string) (*regexp.Regexp, error) {
+	return regexp.Compile(`^(` + pattern + `)$`)
+}
 
 // fastFilter returns a function that reports whether a test runs in -fast mode.
-func (s suite) isFast(inKeyspace bool) (func(name string) bool, error) {
+func (s suite) fastFilter(inKeyspace bool) (func(name string) bool, error) {
 	if inKeyspace {
-		re, err := whole(s.fastInKeyspace)
+		re, err := compileAnchored(s.fastInKeyspace)
 		if err != nil {
 			return nil, err
 		}
 		return re.MatchString, nil
 	}
-	fast, err := whole(s.fast)
+	fast, err := compileAnchored(s.fast)
 	if err != nil {
 		return nil, err
 	}
-	slow, err := whole(s.slow)
+	slow, err := compileAnchored(s.slow)
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +109,7 @@ func (s suite) isFast(inKeyspace bool) (func(name string) bool, error) {
 
 // selectionFilter returns a function that selects the tests in a group, the tests that match a pattern, or
 // all tests if both are empty.
-func selection(group, pattern string) (func(name string) bool, error) {
+func selectionFilter(group, pattern string) (func(name string) bool, error) {
 	var (
 		re  *regexp.Regexp
 		err error
@@ -120,7 +122,7 @@ func selection(group, pattern string) (func(name string) bool, error) {
 		if !ok {
 			return nil, fmt.Errorf("no such group: %s", group)
 		}
-		re, err = whole(p)
+		re, err = compileAnchored(p)
 	default:
 		re, err = regexp.Compile(pattern)
 	}

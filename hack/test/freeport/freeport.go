@@ -12,8 +12,8 @@ import (
 // The range is below the ephemeral port range (32768 and up on Linux), so that another process's outgoing
 // connection cannot take a port.
 const (
-	first = 11_000
-	last  = 29_999
+	minPort = 11_000
+	maxPort = 29_999
 )
 
 var (
@@ -27,7 +27,7 @@ var (
 // the same address while this process runs, so a server can stop and restart on it.
 func On(host string) string {
 	for range 1000 {
-		address := net.JoinHostPort(host, fmt.Sprint(first+rand.IntN(last-first+1)))
+		address := net.JoinHostPort(host, fmt.Sprint(minPort+rand.IntN(maxPort-minPort+1)))
 		r, err := net.ListenPacket("udp", address)
 		if err != nil {
 			continue

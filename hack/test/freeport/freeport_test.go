@@ -9,7 +9,7 @@ import (
 )
 
 // Two processes that reserve many ports never get the same address.
-func TestNobodyElseGetsIt(t *testing.T) {
+func TestAddressesAreUniqueAcrossProcesses(t *testing.T) {
 	const asks = 2000
 	// Release the ports. Otherwise ten runs in one process would exhaust the range.
 	t.Cleanup(func() {

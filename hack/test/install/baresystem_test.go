@@ -32,7 +32,7 @@ func startBareSystem(t *testing.T, release string, programs map[string]string) *
 		t.Skip("only root can start a system of its own")
 	}
 	s := &bareSystem{t: t, root: filepath.Join(t.TempDir(), "root")}
-	if out, err := exec.Command("cp", "-a", cache(t, "bare-system"), s.root).CombinedOutput(); err != nil {
+	if out, err := exec.Command("cp", "-a", cachePath(t, "bare-system"), s.root).CombinedOutput(); err != nil {
 		t.Fatalf("copy the system: %v\n%s", err, out)
 	}
 	args := []string{"--quiet", "--boot", "--private-network", "--register=no", "--console=passive", "--directory=" + s.root,

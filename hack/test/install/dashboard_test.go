@@ -47,7 +47,7 @@ func openBrowser(t *testing.T, url string) *browser {
 }
 
 // waitForScript waits until a script's result matches a pattern. It never reloads the page.
-func (b *browser) until(script, pattern string) {
+func (b *browser) waitForScript(script, pattern string) {
 	b.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
 		text, err := chromedp.Run(b.tab, chromedp.Evaluate[string]("String("+script+")"))
@@ -61,9 +61,9 @@ func (b *browser) until(script, pattern string) {
 }
 
 // waitForText waits until the visible text of an element matches a pattern.
-func (b *browser) untilShown(selector, pattern string) {
+func (b *browser) waitForText(selector, pattern string) {
 	b.t.Helper()
-	b.until(fmt.Sprintf("document.querySelector(%q)?.innerText", selector), pattern)
+	b.waitForScript(fmt.Sprintf("document.querySelector(%q)?.innerText", selector), pattern)
 }
 
 func TestDashboardInABrowser(t *testing.T) {
@@ -94,36 +94,36 @@ func TestDashboardInABrowser(t *testing.T) {
 		t.Errorf("a POST gets %d, and a foreign name %d; want 405 and 403", post, foreign)
 	}
 	b := openBrowser(t, "http://"+page+"/")
-	b.untilShown("h1", "No member is responding")
+	b.waitForText("h1", "No member is responding")
 
 	var members []*exec.Cmd
 	for i, name := range names {
 		members = append(members, r.serve(fmt.Sprint("metastore --data-dir=", i), "", "ETCD_NAME="+name, "ETCD_ELECTION_TIMEOUT=5000", "ETCD_INITIAL_CLUSTER="+strings.Join(initial, ","),
 			"ETCD_LISTEN_CLIENT_URLS=http://"+clients[i], "ETCD_ADVERTISE_CLIENT_URLS=http://"+clients[i], "ETCD_LISTEN_PEER_URLS="+peers[i], "ETCD_INITIAL_ADVERTISE_PEER_URLS="+peers[i]))
 	}
-	b.untilShown("h1", "All members are healthy")
-	b.untilShown("#members", `(?s)`+regexp.QuoteMeta(hostileName)+`.*first.*second`)
-	b.untilShown("#members", `(?s)\bleader\b.* of 2.0 GiB`)
-	b.until(`document.querySelectorAll("main img, main script").length`, `^0$`)
-	b.until(`getComputedStyle(document.querySelector("table")).borderCollapse`, "^collapse$") // the Content Security Policy allows the style sheet
+	b.waitForText("h1", "All members are healthy")
+	b.waitForText("#members", `(?s)`+regexp.QuoteMeta(hostileName)+`.*first.*second`)
+	b.waitForText("#members", `(?s)\bleader\b.* of 2.0 GiB`)
+	b.waitForScript(`document.querySelectorAll("main img, main script").length`, `^0$`)
+	b.waitForScript(`getComputedStyle(document.querySelector("table")).borderCollapse`, "^collapse$") // the Content Security Policy allows the style sheet
 
 	client, err := clientv3.New(clientv3.Config{Endpoints: clients[1:2], DialTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	r.ask(clients[1])
+	r.useEndpoint(clients[1])
 	r.runUntilDone("metastore keyspace get blue || metastore keyspace create blue --quota-bytes=8388608")
 	r.runUntilDone("metastore group add")
-	b.untilShown("#keyspaces", `(?s)default.*blue.* of 8.0 MiB`)
-	b.untilShown("#groups", `(?m)^2\s+(first|second|<img)`)
+	b.waitForText("#keyspaces", `(?s)default.*blue.* of 8.0 MiB`)
+	b.waitForText("#groups", `(?m)^2\s+(first|second|<img)`)
 
 	writer := r.serve("metastore bench put --quiet --rate=50 --duration=10m --endpoints="+clients[1], "")
-	b.untilShown("#keyspaces tbody tr td:nth-child(6)", `^[3-7]\d$`)
-	b.untilShown("#members tbody tr:nth-child(3) td:nth-child(5)", `^[3-7]\d$`)
+	b.waitForText("#keyspaces tbody tr td:nth-child(6)", `^[3-7]\d$`)
+	b.waitForText("#members tbody tr:nth-child(3) td:nth-child(5)", `^[3-7]\d$`)
 	stop(writer)
 	if file := os.Getenv("DASHBOARD_PICTURE"); file != "" {
-		b.savePicture(file)
+		b.saveScreenshot(file)
 	}
 
 	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE}
@@ -135,23 +135,23 @@ func TestDashboardInABrowser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.untilShown("#alarms", "NOSPACE in member second")
+	b.waitForText("#alarms", "NOSPACE in member second")
 	r.runUntilDone("metastore ctl alarm disarm")
 
 	stop(members[0]) // the only endpoint that the dashboard was configured with
-	b.untilShown("h1", "2 of 3 members are responding")
-	b.untilShown("#members", `(?s)first.*not responding`)
+	b.waitForText("h1", "2 of 3 members are responding")
+	b.waitForText("#members", `(?s)first.*not responding`)
 	stop(members[2])
-	b.untilShown("h1", "The cluster has no leader")
+	b.waitForText("h1", "The cluster has no leader")
 	stop(dashboard)
-	b.until(`document.querySelector("#stale").checkVisibility()`, "true")
+	b.waitForScript(`document.querySelector("#stale").checkVisibility()`, "true")
 	if !dashboard.ProcessState.Success() {
 		t.Errorf("after a signal, the dashboard ends with %v", dashboard.ProcessState)
 	}
 }
 
 // saveScreenshot saves a screenshot, for developers who change the page's appearance.
-func (b *browser) savePicture(file string) {
+func (b *browser) saveScreenshot(file string) {
 	b.t.Helper()
 	picture, err := chromedp.Run(b.tab, chromedp.FullScreenshot(100))
 	if err == nil {

@@ -12,7 +12,7 @@ import (
 )
 
 // codeBlock is a fenced code block of a documentation page.
-type block struct{ page, text string }
+type codeBlock struct{ page, text string }
 
 // documents returns the documentation pages, keyed by name.
 func documents(t *testing.T) map[string]string {
@@ -35,13 +35,13 @@ var fence = regexp.MustCompile("(?ms)^```([a-z ]*)\n(.*?)^```$")
 
 // codeBlocks returns the code blocks with the given info string: "yaml" (manifests), "yaml values" (values of
 // the metastore chart) or "sh".
-func blocks(t *testing.T, mark string) []block {
+func codeBlocks(t *testing.T, mark string) []codeBlock {
 	t.Helper()
-	var out []block
+	var out []codeBlock
 	for page, content := range documents(t) {
 		for _, m := range fence.FindAllStringSubmatch(content, -1) {
 			if m[1] == mark {
-				out = append(out, block{page, m[2]})
+				out = append(out, codeBlock{page, m[2]})
 			}
 		}
 	}
@@ -52,26 +52,26 @@ func blocks(t *testing.T, mark string) []block {
 }
 
 // TestDocumentedManifestsAreValid validates every manifest in the documentation with an API server.
-func TestManifestsOfThePagesApply(t *testing.T) {
+func TestDocumentedManifestsAreValid(t *testing.T) {
 	c := startAPI(t)
-	all := blocks(t, "yaml")
-	for _, b := range blocks(t, "sh") {
+	all := codeBlocks(t, "yaml")
+	for _, b := range codeBlocks(t, "sh") {
 		if _, after, ok := strings.Cut(b.text, "<<EOF\n"); ok {
 			here, _, _ := strings.Cut(after, "\nEOF\n")
-			all = append(all, block{b.page, here})
+			all = append(all, codeBlock{b.page, here})
 		}
 	}
 	for _, b := range all {
 		for key, o := range parse(t, b.text) {
-			if err := try(t.Context(), c, o); err != nil {
+			if err := dryRun(t.Context(), c, o); err != nil {
 				t.Errorf("%s: %s: %v", b.page, key, err)
 			}
 		}
 	}
 }
 
-func TestValuesOfThePagesRender(t *testing.T) {
-	for _, b := range blocks(t, "yaml values") {
+func TestDocumentedValuesRender(t *testing.T) {
+	for _, b := range codeBlocks(t, "yaml values") {
 		file := filepath.Join(t.TempDir(), "values.yaml")
 		if err := os.WriteFile(file, []byte(b.text), 0o600); err != nil {
 			t.Fatal(err)
@@ -82,9 +82,9 @@ func TestValuesOfThePagesRender(t *testing.T) {
 
 // TestDocumentedCommandsExist checks that the make targets and repository files in documented commands exist.
 // Other tests run the commands that need neither a registry nor root.
-func TestCommandsOfThePagesExist(t *testing.T) {
+func TestDocumentedCommandsExist(t *testing.T) {
 	makefile := readFile(t, "Makefile")
-	for _, b := range blocks(t, "sh") {
+	for _, b := range codeBlocks(t, "sh") {
 		script, _, _ := strings.Cut(b.text, "<<EOF\n")
 		for line := range strings.Lines(script) {
 			words := strings.Fields(line)
@@ -94,7 +94,7 @@ func TestCommandsOfThePagesExist(t *testing.T) {
 					t.Errorf("%s: there is no target of %q", b.page, line)
 				}
 			case "kubectl", "helm", "sed":
-				filesExist(t, b.page, words)
+				wantPathsExist(t, b.page, words)
 			case "metastore", "docker", "etcdctl", "echo", "export", "go", "gpgv", "mkdir", "openssl", "sha256sum", "skopeo", "sudo", "zstd":
 			default:
 				t.Errorf("%s: unknown command %q", b.page, line)
@@ -104,7 +104,7 @@ func TestCommandsOfThePagesExist(t *testing.T) {
 }
 
 // wantPathsExist checks that the paths in a command exist in the repository.
-func filesExist(t *testing.T, page string, words []string) {
+func wantPathsExist(t *testing.T, page string, words []string) {
 	t.Helper()
 	for _, w := range words {
 		if !strings.HasPrefix(w, "config/") && !strings.HasPrefix(w, "charts/") {
@@ -129,18 +129,18 @@ var (
 
 // TestDocumentedNamesExist checks that the names in code spans exist: fields, flags, make targets, files and
 // directories. It also checks the environment variables.
-func TestNamesOfThePagesExist(t *testing.T) {
+func TestDocumentedNamesExist(t *testing.T) {
 	makefile := readFile(t, "Makefile")
-	metastore := program(t, "./server/cmd/metastore")
+	metastore := buildBinary(t, "./server/cmd/metastore")
 	flags := metastore.help(t) + metastore.help(t, "backup", "restore") + metastore.help(t, "backup", "delete") + metastore.help(t, "snapshot", "restore") +
 		metastore.help(t, "backup", "follow") + metastore.help(t, "backup", "verify") + metastore.help(t, "keyspace", "create") + metastore.help(t, "keyspace", "delete") +
-		metastore.help(t, "dashboard") + program(t, "./operator/cmd/operator").help(t) + program(t, plugin).help(t, "restore") +
+		metastore.help(t, "dashboard") + buildBinary(t, "./operator/cmd/operator").help(t) + buildBinary(t, plugin).help(t, "restore") +
 		"--server-side --user --etcd-servers" // flags of kubectl, etcdctl and kube-apiserver
-	schemas := schemasOfKinds(t)
+	schemas := crdSchemas(t)
 	for page, content := range documents(t) {
 		for _, m := range span.FindAllStringSubmatch(fence.ReplaceAllString(content, ""), -1) {
 			field, flag, target := specField.FindString(m[1]), ourFlag.FindString(m[1]), makeTarget.FindStringSubmatch(m[1])
-			if field != "" && !slices.ContainsFunc(schemas, func(s map[string]any) bool { return has(s, strings.Split(field, ".")) }) {
+			if field != "" && !slices.ContainsFunc(schemas, func(s map[string]any) bool { return hasField(s, strings.Split(field, ".")) }) {
 				t.Errorf("%s: no kind has the field %s", page, field)
 			}
 			if flag != "" && !strings.Contains(flags, flag) {
@@ -162,7 +162,7 @@ func TestNamesOfThePagesExist(t *testing.T) {
 	}
 }
 
-func schemasOfKinds(t *testing.T) []map[string]any {
+func crdSchemas(t *testing.T) []map[string]any {
 	t.Helper()
 	var out []map[string]any
 	for _, crd := range kustomize(t, "config/crd").ofKind("CustomResourceDefinition") {
@@ -174,7 +174,7 @@ func schemasOfKinds(t *testing.T) []map[string]any {
 }
 
 // hasField reports whether a schema has a field at the given path.
-func has(schema map[string]any, path []string) bool {
+func hasField(schema map[string]any, path []string) bool {
 	for _, name := range path {
 		if items, ok := schema["items"].(map[string]any); ok {
 			schema = items
@@ -189,7 +189,7 @@ func has(schema map[string]any, path []string) bool {
 	return true
 }
 
-func TestLinksOfThePagesLead(t *testing.T) {
+func TestDocumentationLinksResolve(t *testing.T) {
 	all := documents(t)
 	for page, content := range all {
 		for _, m := range link.FindAllStringSubmatch(content, -1) {

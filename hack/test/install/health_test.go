@@ -75,7 +75,7 @@ func TestHealth(t *testing.T) {
 }
 
 // TestUnreconciledObjectsAreProgressing creates one custom resource of each kind, without an operator.
-func TestWhatNobodyHasSeenIsInProgress(t *testing.T) {
+func TestUnreconciledObjectsAreProgressing(t *testing.T) {
 	c := startAPI(t)
 	script := readFile(t, "config", "gitops", "argocd", "health.lua")
 	kinds := map[string]bool{}
@@ -155,13 +155,13 @@ func luaValue(l *lua.LState, v any) lua.LValue {
 }
 
 // TestArgoHasHealthCheckForEveryCRD adds the Kustomize component to an argocd-cm ConfigMap, as a user would.
-func TestArgoKnowsEveryKind(t *testing.T) {
-	folder := t.TempDir()
+func TestArgoHasHealthCheckForEveryCRD(t *testing.T) {
+	dir := t.TempDir()
 	component, err := filepath.Abs(filepath.Join(root, "config", "gitops", "argocd"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	relative, err := filepath.Rel(folder, component)
+	relative, err := filepath.Rel(dir, component)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -169,11 +169,11 @@ func TestArgoKnowsEveryKind(t *testing.T) {
 		"kustomization.yaml": "resources: [argocd-cm.yaml]\ncomponents: [" + relative + "]\n",
 		"argocd-cm.yaml":     "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: argocd-cm}\ndata: {url: https://argocd.test}\n",
 	} {
-		if err := os.WriteFile(filepath.Join(folder, name), []byte(text), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	rendered := kustomizeAt(t, folder).ofKind("ConfigMap")
+	rendered := kustomizeAt(t, dir).ofKind("ConfigMap")
 	if len(rendered) != 1 || rendered[0].GetName() != "argocd-cm" {
 		t.Fatalf("want argocd-cm alone, got %v", rendered)
 	}

@@ -78,28 +78,28 @@ type (
 )
 
 // datastoreAccess describes how a product connects to its datastore.
-type access struct {
+type datastoreAccess struct {
 	endpoint string
 	files    tlsFiles
 }
 
-type configuration interface{ access() access }
+type configuration interface{ access() datastoreAccess }
 
-func (c *kubeadmConfig) access() access {
-	return access{strings.Join(c.Etcd.External.Endpoints, ","), c.Etcd.External.tlsFiles}
+func (c *kubeadmConfig) access() datastoreAccess {
+	return datastoreAccess{strings.Join(c.Etcd.External.Endpoints, ","), c.Etcd.External.tlsFiles}
 }
 
-func (c *k3sConfig) access() access {
-	return access{c.Endpoint, tlsFiles{c.CAFile, c.CertFile, c.KeyFile}}
+func (c *k3sConfig) access() datastoreAccess {
+	return datastoreAccess{c.Endpoint, tlsFiles{c.CAFile, c.CertFile, c.KeyFile}}
 }
 
-func (c *vclusterValues) access() access {
+func (c *vclusterValues) access() datastoreAccess {
 	external := c.ControlPlane.BackingStore.Etcd.External
-	return access{external.Endpoint, external.TLS}
+	return datastoreAccess{external.Endpoint, external.TLS}
 }
 
 // decodeStrict decodes YAML and rejects unknown fields, including those that differ only in case.
-func decode(text string, into any) error {
+func decodeStrict(text string, into any) error {
 	var values map[string]any
 	if err := yaml.Unmarshal([]byte(text), &values); err != nil {
 		return err
@@ -136,13 +136,13 @@ func addresses(t *testing.T, product string) (pods, nodes string) {
 	return resources.KeyspaceHost(cluster, name) + ":2379", name + ".stores.example.org:2379"
 }
 
-func TestConfigurationsOfOtherProducts(t *testing.T) {
+func TestHostSampleConfigurations(t *testing.T) {
 	forPods := func(pods, _ string) string { return "https://" + pods }
 	forNodes := func(_, nodes string) string { return "https://" + nodes }
 	for _, c := range []struct {
-		product, file, folder string
-		endpoint              func(pods, nodes string) string
-		into                  configuration
+		product, file, dir string
+		endpoint           func(pods, nodes string) string
+		into               configuration
 		// field is a field name, and wrong is a plausible misspelling of it.
 		field, wrong string
 	}{
@@ -151,21 +151,21 @@ func TestConfigurationsOfOtherProducts(t *testing.T) {
 		{"vcluster", "vcluster_values.yaml", "/store", forPods, &vclusterValues{}, "addVolumes", "addVolume"},
 	} {
 		text := hostSample(t, c.file)
-		if err := decode(text, c.into); err != nil {
+		if err := decodeStrict(text, c.into); err != nil {
 			t.Errorf("%s: %v", c.file, err)
 		}
-		want := access{c.endpoint(addresses(t, c.product)), tlsFiles{c.folder + "/ca.crt", c.folder + "/tls.crt", c.folder + "/tls.key"}}
+		want := datastoreAccess{c.endpoint(addresses(t, c.product)), tlsFiles{c.dir + "/ca.crt", c.dir + "/tls.crt", c.dir + "/tls.key"}}
 		if got := c.into.access(); got != want {
 			t.Errorf("%s has %+v, want %+v", c.file, got, want)
 		}
-		if err := decode(strings.Replace(text, c.field+":", c.wrong+":", 1), c.into); err == nil || !strings.Contains(err.Error(), c.wrong) {
+		if err := decodeStrict(strings.Replace(text, c.field+":", c.wrong+":", 1), c.into); err == nil || !strings.Contains(err.Error(), c.wrong) {
 			t.Errorf("%s with the field %s: got %v", c.file, c.wrong, err)
 		}
 	}
 }
 
 // The kubeadm sample uses only fields that exist in kubeadm's own types.
-func TestKubeadmHasTheFieldsOfItsSample(t *testing.T) {
+func TestKubeadmSampleUsesKnownFields(t *testing.T) {
 	known := strings.Split(readFile(t, "hack", "test", "install", "testdata", "kinds", "kubeadm-fields.txt"), "\n")
 	var sample map[string]any
 	if err := yaml.Unmarshal([]byte(hostSample(t, "kubeadm_config.yaml")), &sample); err != nil {
@@ -199,9 +199,9 @@ func fieldsOf(prefix string, values map[string]any) (out []string) {
 }
 
 // The vcluster chart mounts the certificate files that its values refer to.
-func TestTheVirtualClusterHasItsCertificates(t *testing.T) {
+func TestVClusterMountsCertificates(t *testing.T) {
 	var v vclusterValues
-	if err := decode(hostSample(t, "vcluster_values.yaml"), &v); err != nil {
+	if err := decodeStrict(hostSample(t, "vcluster_values.yaml"), &v); err != nil {
 		t.Fatal(err)
 	}
 	volumes, mounts := v.ControlPlane.StatefulSet.Persistence.AddVolumes, v.ControlPlane.StatefulSet.Persistence.AddVolumeMounts
@@ -211,7 +211,7 @@ func TestTheVirtualClusterHasItsCertificates(t *testing.T) {
 	}
 }
 
-func TestKamajiFindsItsStore(t *testing.T) {
+func TestKamajiDataStoreSample(t *testing.T) {
 	store := parse(t, hostSample(t, "kamaji_datastore.yaml"))["DataStore /kamaji"]
 	if store == nil {
 		t.Fatal("there is no DataStore")
@@ -232,7 +232,7 @@ func TestKamajiFindsItsStore(t *testing.T) {
 }
 
 // Nodes reach the members through a dedicated Service.
-func TestTheServiceForNodesLeadsToMembers(t *testing.T) {
+func TestNodeServiceRoutesToMembers(t *testing.T) {
 	service := parse(t, hostSample(t, "nodes.yaml"))["Service default/tenants-nodes"]
 	if service == nil {
 		t.Fatal("there is no Service")
@@ -250,7 +250,7 @@ func TestTheServiceForNodesLeadsToMembers(t *testing.T) {
 }
 
 // hostsDocCommand returns the command in docs/hosts.md that contains text.
-func commandOfHosts(t *testing.T, text string) string {
+func hostsDocCommand(t *testing.T, text string) string {
 	t.Helper()
 	commands := commandsOf(readFile(t, "docs", "hosts.md"))
 	i := slices.IndexFunc(commands, func(c string) bool { return strings.Contains(c, text) })
@@ -261,8 +261,8 @@ func commandOfHosts(t *testing.T, text string) string {
 }
 
 // A control plane's token grants administrator access, so tokens must not be shared.
-func TestEachControlPlaneHasATokenOfItsOwn(t *testing.T) {
-	manifest, _, _ := strings.Cut(commandOfHosts(t, "keyspace_apiserver.yaml"), "|")
+func TestControlPlaneTokensAreUnique(t *testing.T) {
+	manifest, _, _ := strings.Cut(hostsDocCommand(t, "keyspace_apiserver.yaml"), "|")
 	seen := map[string]bool{}
 	for range 2 {
 		cmd := exec.CommandContext(t.Context(), "bash", "-c", manifest)
@@ -288,7 +288,7 @@ func TestControlPlanesDoNotMountTheCAKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	var vcluster vclusterValues
-	if err := decode(hostSample(t, "vcluster_values.yaml"), &vcluster); err != nil {
+	if err := decodeStrict(hostSample(t, "vcluster_values.yaml"), &vcluster); err != nil {
 		t.Fatal(err)
 	}
 	pod := apiServer.Spec.Template.Spec
@@ -305,21 +305,21 @@ func TestControlPlanesDoNotMountTheCAKey(t *testing.T) {
 
 // The multi-tenant cluster still accepts its own namespace after it also allows a vcluster's namespace.
 func TestTheClusterAllowsBothNamespaces(t *testing.T) {
-	_, patch, _ := strings.Cut(commandOfHosts(t, "allowedNamespaces"), " -p ")
+	_, patch, _ := strings.Cut(hostsDocCommand(t, "allowedNamespaces"), " -p ")
 	cluster := v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "tenants"}}
 	if err := yaml.UnmarshalStrict([]byte(strings.Trim(patch, "'")), &cluster); err != nil {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]bool{"default": true, "vcluster": true, "another": false} {
 		namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{corev1.LabelMetadataName: name}}}
-		if got := resources.Admits(&cluster, namespace); got != want {
+		if got := resources.AllowsNamespace(&cluster, namespace); got != want {
 			t.Errorf("the cluster serves the namespace %s: %v", name, got)
 		}
 	}
 }
 
 // TestKubeadmAcceptsSample validates the sample with kubeadm, if that is installed.
-func TestKubeadmTakesItsConfiguration(t *testing.T) {
+func TestKubeadmAcceptsSample(t *testing.T) {
 	kubeadm, err := exec.LookPath("kubeadm")
 	if err != nil {
 		t.Skip("kubeadm is not installed; TestKubeadmHasTheFieldsOfItsSample checks the same fields")

@@ -15,11 +15,11 @@ var hostsLine = regexp.MustCompile(`^echo "(.*)" \| sudo tee -a /etc/hosts$`)
 
 // TestKeyspaceDocsWorkAsWritten runs every command in docs/keyspaces.md, with host names that resolve only
 // for these commands.
-func TestTheKeyspacePageWorksAsWritten(t *testing.T) {
+func TestKeyspaceDocsWorkAsWritten(t *testing.T) {
 	one := openTerminal(t)
-	address, settings := one.loneMember()
+	address, settings := one.singleMember()
 	_, port, _ := strings.Cut(address, ":")
-	one.instead = append(one.instead,
+	one.replacements = append(one.replacements,
 		"etcdctl --endpoints", "env --unset=ETCDCTL_ENDPOINTS etcdctl --endpoints", ".org:2379", ".org:"+port)
 	ca, err := os.ReadFile(filepath.Join(member.Certificates(t, "tenant"), "ca.pem"))
 	if err != nil {
@@ -55,7 +55,7 @@ func (r *terminal) resolve(line string) {
 	if err := os.WriteFile(file, []byte("127.0.0.1 localhost\n"+line+"\n"), 0o644); err != nil {
 		r.t.Fatal(err)
 	}
-	r.around = []string{"unshare", "--mount", "--map-root-user", "sh", "-c", `mount --bind "$0" /etc/hosts && exec "$@"`, file}
+	r.commandPrefix = []string{"unshare", "--mount", "--map-root-user", "sh", "-c", `mount --bind "$0" /etc/hosts && exec "$@"`, file}
 	if out, err := r.command("true").CombinedOutput(); err != nil {
 		r.t.Skipf("this machine allows no mounts of a user's own: %v, %s", err, out)
 	}

@@ -19,7 +19,7 @@ var needPods = regexp.MustCompile(`^kubectl (-n \S+ )?(wait|logs|patch pv) `)
 
 // TestKubernetesDocsWorkAsWritten applies each page's manifests and runs its commands in order, against an
 // API server without an operator. Commands that the page runs in a pod run locally, against a local member.
-func TestThePagesAboutKubernetesWorkAsWritten(t *testing.T) {
+func TestKubernetesDocsWorkAsWritten(t *testing.T) {
 	startAPI(t)
 	for page := range documents(t) {
 		name, isPage := strings.CutPrefix(page, "docs/")
@@ -29,7 +29,7 @@ func TestThePagesAboutKubernetesWorkAsWritten(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			text := readFile(t, "docs", name)
-			if heading := byHand[name]; heading != "" {
+			if heading := standaloneSections[name]; heading != "" {
 				text = strings.Replace(text, sectionsOf(t, name)[heading], "", 1)
 			}
 			if len(commandsOf(text)) > 0 {
@@ -50,9 +50,9 @@ func namespaceOf(page string) string {
 // cluster is a terminal with kubectl, in a namespace that contains the MetaStoreCluster "store".
 type cluster struct {
 	*terminal
-	kubeconfig string
-	inPods     bool // a local member stands in for the members in pods
-	rooted     bool // the root user has been created on the member
+	kubeconfig  string
+	inPods      bool // a local member stands in for the members in pods
+	hasRootUser bool // the root user has been created on the member
 }
 
 func openCluster(t *testing.T, namespace string) *cluster {
@@ -67,7 +67,7 @@ func openCluster(t *testing.T, namespace string) *cluster {
 	if err := clientcmd.WriteToFile(*config, file); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Symlink(cache(t, "kubernetes", "assets", "kubectl"), filepath.Join(c.bin, "kubectl")); err != nil {
+	if err := os.Symlink(cachePath(t, "kubernetes", "assets", "kubectl"), filepath.Join(c.bin, "kubectl")); err != nil {
 		t.Fatal(err)
 	}
 	c.kubeconfig, c.environment = file, append(c.environment, "KUBECONFIG="+file)
@@ -75,11 +75,11 @@ func openCluster(t *testing.T, namespace string) *cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.instead = append(c.instead, " config/", " "+repository+"/config/")
+	c.replacements = append(c.replacements, " config/", " "+repository+"/config/")
 	if namespace != "default" {
 		c.run("kubectl create namespace " + namespace)
 	}
-	c.apply(fenced(readFile(t, "docs", "first-cluster.md"), "yaml")[0])
+	c.apply(fencedBlocks(readFile(t, "docs", "first-cluster.md"), "yaml")[0])
 	// The operator would create these Secrets, but it does not run in this test.
 	for _, name := range []string{"store-client-tls", "blue-keyspace", "kubeadm-keyspace"} {
 		c.run("kubectl create secret generic " + name + " --from-literal=ca.crt=a --from-literal=ca.key=b --from-literal=tls.crt=c --from-literal=tls.key=d")
@@ -137,20 +137,20 @@ func (c *cluster) enterPod(line string) {
 	c.t.Helper()
 	if !c.inPods {
 		c.inPods = true
-		address, settings := c.loneMember()
+		address, settings := c.singleMember()
 		c.serve("metastore --data-dir=data", address, settings...)
 	}
 	const someID = "8e9e05c52164694d"
 	switch {
-	case strings.Contains(line, "--user root:") && !c.rooted:
-		c.rooted = true
+	case strings.Contains(line, "--user root:") && !c.hasRootUser:
+		c.hasRootUser = true
 		for _, setup := range []string{"user add root:change-me", "user grant-role root root", "auth enable"} {
 			c.run("metastore ctl " + setup)
 		}
 	case strings.Contains(line, someID):
 		added := c.run("metastore ctl member add --learner another --peer-urls=http://" + freeport.On("127.0.0.1"))
 		id := strings.Fields(added)[1]
-		c.instead = append(c.instead, someID, id)
+		c.replacements = append(c.replacements, someID, id)
 	case strings.Contains(line, " keyspace restore "):
 		c.run("metastore keyspace create " + resources.KeyspaceName("default", "blue"))
 		c.run("metastore ctl snapshot save snapshot.db")

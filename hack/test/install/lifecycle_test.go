@@ -27,7 +27,7 @@ import (
 // TestInstallDocsWorkAsWritten runs the commands in docs/install.md against an API server that has a
 // MetaStoreCluster: once with helm, and once with kubectl followed by helm. The cluster must survive all
 // sections except the last.
-func TestTheInstallPageWorksAsWritten(t *testing.T) {
+func TestInstallDocsWorkAsWritten(t *testing.T) {
 	for name, sections := range map[string][]string{
 		"helm":    {"By helm", "Upgrade", "Remove/helm", "Install again", "Remove everything"},
 		"kubectl": {"By kubectl", "Remove/kubectl", "Install again", "Remove everything"},
@@ -35,14 +35,14 @@ func TestTheInstallPageWorksAsWritten(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := startPage(t, "install.md")
 			p.run(sections[0])
-			p.makeCluster()
+			p.createCluster()
 			for _, section := range sections[1 : len(sections)-1] {
 				p.run(section)
 				if !p.hasCluster() {
 					t.Fatalf("the cluster is gone after %s", section)
 				}
 			}
-			backups := p.makeBackups()
+			backups := p.createBackups()
 			p.run(sections[len(sections)-1])
 			if err := p.client.Get(t.Context(), client.ObjectKeyFromObject(backups), backups); err != nil || backups.DeletionTimestamp != nil {
 				t.Errorf("the PVC with the backups is deleted: %v", err)
@@ -65,7 +65,7 @@ type page struct {
 func startPage(t *testing.T, name string) *page {
 	t.Helper()
 	ctrl.SetLogger(logr.Discard())
-	t.Setenv("KUBEBUILDER_ASSETS", filepath.Dir(cache(t, "kubernetes", "assets", "kube-apiserver")))
+	t.Setenv("KUBEBUILDER_ASSETS", filepath.Dir(cachePath(t, "kubernetes", "assets", "kube-apiserver")))
 	env := &envtest.Environment{
 		CRDInstallOptions:        envtest.CRDInstallOptions{MaxTime: 2 * time.Minute}, // allow for a busy machine
 		CRDDirectoryPaths:        []string{filepath.Join("testdata", "kinds")},        // third-party CRDs
@@ -112,7 +112,7 @@ func (p *page) shell(line string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", line)
 	cmd.Dir, cmd.WaitDelay = root, time.Second
 	home := p.t.TempDir()
-	path := filepath.Dir(cache(p.t, "kubernetes", "assets", "kubectl")) + ":" + filepath.Dir(cache(p.t, "kubernetes", "bin", "helm")) + ":" + os.Getenv("PATH")
+	path := filepath.Dir(cachePath(p.t, "kubernetes", "assets", "kubectl")) + ":" + filepath.Dir(cachePath(p.t, "kubernetes", "bin", "helm")) + ":" + os.Getenv("PATH")
 	cmd.Env = append(os.Environ(), "PATH="+path, "KUBECONFIG="+p.kubeconfig, "HELM_CACHE_HOME="+home, "HELM_CONFIG_HOME="+home, "HELM_DATA_HOME="+home)
 	return cmd.CombinedOutput()
 }
@@ -125,26 +125,26 @@ func clusterOfPage() *unstructured.Unstructured {
 	return c
 }
 
-func (p *page) makeCluster() {
+func (p *page) createCluster() {
 	p.t.Helper()
 	if err := p.client.Create(p.t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "apps"}}); err != nil {
 		p.t.Fatal(err)
 	}
-	p.untilServed(func() error { return p.client.Create(p.t.Context(), clusterOfPage()) })
+	p.retryUntilServed(func() error { return p.client.Create(p.t.Context(), clusterOfPage()) })
 	// List every custom resource, as the operator would. The API server initializes a CRD's storage on the
 	// first read, and fails to delete the CRD before that.
 	for _, kind := range []string{"MetaStoreBackup", "MetaStoreBackupSchedule", "MetaStoreRestore", "MetaStoreKeyspace"} {
 		list := &unstructured.UnstructuredList{}
 		list.SetGroupVersionKind(schema.GroupVersionKind{Group: "metastore.io", Version: "v1alpha1", Kind: kind + "List"})
-		p.untilServed(func() error { return p.client.List(p.t.Context(), list) })
+		p.retryUntilServed(func() error { return p.client.List(p.t.Context(), list) })
 	}
 }
 
 // createBackups creates backups with the operator's finalizer in two namespaces, and returns the PVC of one.
-func (p *page) makeBackups() *corev1.PersistentVolumeClaim {
+func (p *page) createBackups() *corev1.PersistentVolumeClaim {
 	p.t.Helper()
-	claim := resources.DestinationClaim("apps", &v1alpha1.PVCDestination{ClaimName: "backups", Create: &v1alpha1.CreatedClaim{Size: resource.MustParse("1Gi")}})
-	p.untilServed(func() error { return p.client.Create(p.t.Context(), claim) })
+	claim := resources.DestinationPVC("apps", &v1alpha1.PVCDestination{ClaimName: "backups", Create: &v1alpha1.CreatedClaim{Size: resource.MustParse("1Gi")}})
+	p.retryUntilServed(func() error { return p.client.Create(p.t.Context(), claim) })
 	for _, namespace := range []string{"apps", "default"} {
 		b := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{
 			"clusterRef": map[string]any{"name": "store"}, "deletionPolicy": "Delete",
@@ -154,13 +154,13 @@ func (p *page) makeBackups() *corev1.PersistentVolumeClaim {
 		b.SetNamespace(namespace)
 		b.SetName("nightly")
 		b.SetFinalizers([]string{v1alpha1.FinalizerArtifact})
-		p.untilServed(func() error { return p.client.Create(p.t.Context(), b) })
+		p.retryUntilServed(func() error { return p.client.Create(p.t.Context(), b) })
 	}
 	return claim
 }
 
 // retryUntilServed retries a request, because the API server takes a moment to serve a new CRD.
-func (p *page) untilServed(request func() error) {
+func (p *page) retryUntilServed(request func() error) {
 	p.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
 		err := request()

@@ -77,7 +77,7 @@ func scrape(ctx context.Context, t *testing.T, endpoint string) []string {
 // startMembers runs member processes until the test ends, and prints their logs if the test fails.
 func startMembers(t *testing.T, engine string, n int) (endpoints []string) {
 	t.Helper()
-	server := program(t, "./server/cmd/metastore")
+	server := buildBinary(t, "./server/cmd/metastore")
 	var peers, initial []string
 	for i := range n {
 		peers = append(peers, "http://"+freeport.On("127.0.0.1"))

@@ -67,7 +67,7 @@ func expressions(t *testing.T) map[string]string {
 // TestAlertAndDashboardMetricsExist collects the metrics of real members with each engine, and of the
 // operator's registry. It fails if an expression uses a name that is neither one of those metrics nor part of
 // PromQL.
-func TestMetricsOfAlertsAndDashboardExist(t *testing.T) {
+func TestAlertAndDashboardMetricsExist(t *testing.T) {
 	operator := operatorMetrics()
 	for _, engine := range engines {
 		t.Run(engine, func(t *testing.T) {
@@ -85,7 +85,7 @@ func TestMetricsOfAlertsAndDashboardExist(t *testing.T) {
 }
 
 // TestDocumentedMetricsExist checks that the operator metrics mentioned in the documentation exist.
-func TestMetricsOfThePagesExist(t *testing.T) {
+func TestDocumentedMetricsExist(t *testing.T) {
 	operator := operatorMetrics()
 	for page, content := range documents(t) {
 		for _, name := range regexp.MustCompile(`metastore_operator_[a-z_]+`).FindAllString(content, -1) {
@@ -98,7 +98,7 @@ func TestMetricsOfThePagesExist(t *testing.T) {
 
 // TestAlertConditionTypesExist checks that each value of the "condition" label in an alert is a known
 // condition type.
-func TestConditionsOfAlertsExist(t *testing.T) {
+func TestAlertConditionTypesExist(t *testing.T) {
 	types, err := filepath.Glob(filepath.Join(root, "api", "v1alpha1", "*_types.go"))
 	if err != nil {
 		t.Fatal(err)

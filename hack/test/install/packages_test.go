@@ -20,7 +20,7 @@ import (
 )
 
 // hostArchCommands returns the commands in a section of docs/packages.md, adapted to the host's architecture.
-func onThisMachine(t *testing.T, heading string) []string {
+func hostArchCommands(t *testing.T, heading string) []string {
 	t.Helper()
 	commands := commandsOf(strings.ReplaceAll(sectionsOf(t, "packages.md")[heading], "amd64", runtime.GOARCH))
 	if len(commands) == 0 {
@@ -31,7 +31,7 @@ func onThisMachine(t *testing.T, heading string) []string {
 
 // signedRelease returns a copy of the output of `make release-here`, signed with a new key. The public key is
 // in publisher.gpg.
-func signedRelease(t *testing.T) (folder string) {
+func signedRelease(t *testing.T) (dir string) {
 	t.Helper()
 	repository, err := filepath.Abs(root)
 	if err != nil {
@@ -60,7 +60,7 @@ func TestPackages(t *testing.T) {
 	release := signedRelease(t)
 	startAPI(t)
 	kubeconfig := openCluster(t, "packages").kubeconfig
-	kubectl, err := filepath.EvalSymlinks(cache(t, "kubernetes", "assets", "kubectl"))
+	kubectl, err := filepath.EvalSymlinks(cachePath(t, "kubernetes", "assets", "kubectl"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,14 +69,14 @@ func TestPackages(t *testing.T) {
 	t.Run("chart", func(t *testing.T) { checkChart(t, release) })
 	t.Run("signature", func(t *testing.T) {
 		s := startBareSystem(t, release, nil)
-		check := onThisMachine(t, "Check a release")
+		check := hostArchCommands(t, "Check a release")
 		s.run(check...)
 		s.want("cp publisher.gpg SHA256SUMS* /tmp && cd /tmp && echo >>SHA256SUMS && "+check[0], "BAD signature")
 	})
 	t.Run("Debian", func(t *testing.T) { checkDebian(startBareSystem(t, release, nil)) })
 	t.Run("plugin", func(t *testing.T) {
-		s := startBareSystem(t, release, map[string]string{"kubectl": kubectl, "kubectl-krew": cache(t, "tools", "krew")})
-		ways := onThisMachine(t, "The plugin")
+		s := startBareSystem(t, release, map[string]string{"kubectl": kubectl, "kubectl-krew": cachePath(t, "tools", "krew")})
+		ways := hostArchCommands(t, "The plugin")
 		s.run("git init --quiet /root/.krew/index/default", ways[0]) // krew requires an index, and would otherwise download it
 		s.wantPlugin(kubeconfig)
 		s.run("kubectl krew uninstall metastore", ways[1])
@@ -129,7 +129,7 @@ func checkFiles(t *testing.T, release string) {
 }
 
 func checkDebian(s *bareSystem) {
-	commands := onThisMachine(s.t, "Debian and Ubuntu")
+	commands := hostArchCommands(s.t, "Debian and Ubuntu")
 	install := commands[0]
 	s.run(install)
 	s.want("systemctl is-active metastore", "inactive")
@@ -162,12 +162,12 @@ func checkDebian(s *bareSystem) {
 func checkChart(t *testing.T, release string) {
 	server := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
 	defer server.Close()
-	r := &terminal{t: t, folder: release, environment: append(os.Environ(), "HOME="+t.TempDir(), "KUBECONFIG=/dev/null"), instead: []string{
+	r := &terminal{t: t, folder: release, environment: append(os.Environ(), "HOME="+t.TempDir(), "KUBECONFIG=/dev/null"), replacements: []string{
 		"registry.example.org", server.Listener.Addr().String(),
-		"helm push", cache(t, "kubernetes", "bin", "helm") + " push --plain-http",
-		"helm install", cache(t, "kubernetes", "bin", "helm") + " template --plain-http",
+		"helm push", cachePath(t, "kubernetes", "bin", "helm") + " push --plain-http",
+		"helm install", cachePath(t, "kubernetes", "bin", "helm") + " template --plain-http",
 	}}
-	commands := onThisMachine(t, "The operator")
+	commands := hostArchCommands(t, "The operator")
 	r.run(commands[1])
 	if out := r.run(commands[2]); !strings.Contains(out, "kind: Deployment") {
 		t.Errorf("the chart renders no operator:\n%s", out)
@@ -209,7 +209,7 @@ func installFromClone(t *testing.T) (bin string) {
 	// Use the same flags as make, so that the dependencies are already in the build cache.
 	r := &terminal{t: t, folder: t.TempDir(), environment: append(os.Environ(), "GOBIN="+bin, "CGO_ENABLED=0",
 		"GOFLAGS="+os.Getenv("GOFLAGS")+" -tags=netgo,osusergo -ldflags=-w", "URL=file://"+strings.TrimSpace(string(repository)))}
-	r.run(`git clone --quiet --depth=1 "$URL" clone && cd clone && ` + onThisMachine(t, "From the sources")[0])
+	r.run(`git clone --quiet --depth=1 "$URL" clone && cd clone && ` + hostArchCommands(t, "From the sources")[0])
 	r.run("rm -rf clone")
 	return bin
 }

@@ -13,7 +13,7 @@ import (
 // platforms. The tests in operator/resources do the same for the objects that the operator creates.
 
 // OpenShift assigns UIDs from a per-namespace range, and rejects pods that request other UIDs.
-func TestTheOperatorHasNoUserOfItsOwn(t *testing.T) {
+func TestOperatorDoesNotSetRunAsUser(t *testing.T) {
 	d := template(t, "metastore").ofKind("Deployment")[0]
 	security, _, _ := unstructured.NestedMap(d.Object, "spec", "template", "spec", "securityContext")
 	if security["runAsNonRoot"] != true {
@@ -41,8 +41,8 @@ func TestAKSAutomaticAdmitsTheOperator(t *testing.T) {
 }
 
 // A NetworkPolicy applies to the pod's port, not the Service's. OpenShift's DNS pods listen on 5353.
-func TestTheOperatorMayResolveNames(t *testing.T) {
-	policy := template(t, "metastore", everything...).ofKind("NetworkPolicy")[0]
+func TestNetworkPolicyAllowsDNS(t *testing.T) {
+	policy := template(t, "metastore", allOptionalObjectsArgs...).ofKind("NetworkPolicy")[0]
 	rules, _, _ := unstructured.NestedSlice(policy.Object, "spec", "egress")
 	for _, port := range []string{"53", "5353"} {
 		for _, protocol := range []string{"UDP", "TCP"} {
@@ -57,8 +57,8 @@ func TestTheOperatorMayResolveNames(t *testing.T) {
 
 // OpenShift's user workload Prometheus ignores namespaceSelector, and an alert sees only the metrics of its
 // own namespace.
-func TestEachNamespaceCanHaveItsMonitors(t *testing.T) {
-	rendered := template(t, "metastore", append(everything, "--set", "monitoring.namespaces={team-a,team-b}")...)
+func TestPerNamespaceMonitors(t *testing.T) {
+	rendered := template(t, "metastore", append(allOptionalObjectsArgs, "--set", "monitoring.namespaces={team-a,team-b}")...)
 	for _, space := range []string{"team-a", "team-b"} {
 		monitor := rendered["PodMonitor "+space+"/metastore-operator-members"]
 		if monitor == nil || rendered["PrometheusRule "+space+"/metastore-operator"] == nil {

@@ -21,7 +21,7 @@ const plugin = "./operator/cmd/kubectl-metastore"
 func openPlugin(t *testing.T, namespace string) *cluster {
 	t.Helper()
 	startAPI(t)
-	program(t, plugin)
+	buildBinary(t, plugin)
 	c := openCluster(t, namespace)
 	c.run("kubectl create deployment operator --image=operator && kubectl label deployment operator app.kubernetes.io/name=metastore-operator")
 	c.run(`kubectl patch deployment operator --type=json -p '[{"op":"add","path":"/spec/template/spec/containers/0/args","value":["--namespace=` + namespace + `"]}]'`)
@@ -60,7 +60,7 @@ func (c *cluster) addBackup(name, of string) {
 	c.report("metastorebackup/"+name, `{"manifest":{"format":1,"createdAt":"2026-03-01T00:00:00Z","revision":40,"clusterID":"abc"},"conditions":[`+condition("Complete", "True", "Stored")+`]}`)
 }
 
-func TestPluginSaysWhatToDoAboutMistakes(t *testing.T) {
+func TestPluginErrorsGiveAdvice(t *testing.T) {
 	c := openPlugin(t, "mistakes")
 	c.addBackup("whole", "clusterRef: {name: store}")
 	c.addBackup("part", "keyspaceRef: {name: blue}")
@@ -113,7 +113,7 @@ func TestPluginSaysWhatToDoAboutMistakes(t *testing.T) {
 	}
 }
 
-func TestPluginWritesWhatTheOperatorNeeds(t *testing.T) {
+func TestPluginCreatesValidResources(t *testing.T) {
 	c := openPlugin(t, "requests")
 	c.want(1, "kubectl metastore backup", "--claim=backups --claim-size=20Gi")
 	c.addBackup("whole", "clusterRef: {name: store}")
@@ -136,7 +136,7 @@ func TestPluginWritesWhatTheOperatorNeeds(t *testing.T) {
 
 // A suggested command targets the same Kubernetes cluster as the status command, even for a user who can view
 // only one namespace.
-func TestPluginNamesStepsForTheSameKubernetes(t *testing.T) {
+func TestPluginSuggestionsKeepKubeContext(t *testing.T) {
 	c := openPlugin(t, "viewed")
 	c.run("kubectl create role viewer --verb=get,list --resource=metastoreclusters.metastore.io && kubectl create rolebinding viewer --role=viewer --user='a viewer'")
 	c.runUntilDone("kubectl auth can-i list metastoreclusters.metastore.io --as='a viewer'")
@@ -147,7 +147,7 @@ func TestPluginNamesStepsForTheSameKubernetes(t *testing.T) {
 }
 
 // Each documented plugin command must parse, and get as far as looking up its objects.
-func TestPluginKnowsTheCommandsOfItsPage(t *testing.T) {
+func TestPluginAcceptsDocumentedCommands(t *testing.T) {
 	c := openPlugin(t, "on-call")
 	page := readFile(t, "docs", "on-call.md")
 	for _, line := range commandsOf(page) {
@@ -156,7 +156,7 @@ func TestPluginKnowsTheCommandsOfItsPage(t *testing.T) {
 			c.want(1, "kubectl metastore "+command+" --as=nobody "+rest, "forbidden")
 		}
 	}
-	_, listed, _ := strings.Cut(program(t, plugin).help(t), "Available Commands:\n")
+	_, listed, _ := strings.Cut(buildBinary(t, plugin).help(t), "Available Commands:\n")
 	listed, _, _ = strings.Cut(listed, "\n\n")
 	for line := range strings.Lines(listed) {
 		if name := strings.Fields(line)[0]; name != "help" && !strings.Contains(page, "\n| `"+name+"` |") {
@@ -166,7 +166,7 @@ func TestPluginKnowsTheCommandsOfItsPage(t *testing.T) {
 }
 
 // Releases cross-compile the plugin, so it must not depend on cgo or on Linux-only packages.
-func TestPluginSuitsAllSystems(t *testing.T) {
+func TestPluginIsPortable(t *testing.T) {
 	for _, system := range []string{"darwin", "windows"} {
 		cmd := exec.Command("go", "list", "-deps", "-f", "{{if and .CgoFiles (not .Standard)}}{{.ImportPath}}{{end}}", plugin)
 		cmd.Dir, cmd.Env = root, append(os.Environ(), "GOOS="+system, "CGO_ENABLED=1")
@@ -177,9 +177,9 @@ func TestPluginSuitsAllSystems(t *testing.T) {
 }
 
 // At debug level, a member logs every request in the format that it otherwise uses for slow requests.
-func TestBundleHasNoKeysOfARealLog(t *testing.T) {
+func TestSupportBundleRedactsKeysFromLogs(t *testing.T) {
 	r := openTerminal(t)
-	address, settings := r.loneMember()
+	address, settings := r.singleMember()
 	member := r.serve("metastore --data-dir=data --log-level=debug --log-outputs=log", address, settings...)
 	for _, key := range []string{"secret", `'" secret'`, `'\" secret \'`, `$'\xff\nsecret'`, strings.Repeat("secret", 100)} {
 		r.run("metastore ctl put " + key + " secret && metastore ctl get --prefix " + key + " && metastore ctl del " + key + " z-secret")

@@ -12,17 +12,17 @@ import (
 )
 
 // binaryDir holds the built binaries. Each is built once per test run.
-var programs string
+var binaryDir string
 
 func TestMain(m *testing.M) {
 	ctrl.SetLogger(logr.Discard())
 	var err error
-	if programs, err = os.MkdirTemp("", "metastore"); err != nil {
+	if binaryDir, err = os.MkdirTemp("", "metastore"); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 	code := m.Run()
-	_ = os.RemoveAll(programs) // best effort; the system cleans up old temporary files
+	_ = os.RemoveAll(binaryDir) // best effort; the system cleans up old temporary files
 	os.Exit(code)
 }
 
@@ -30,9 +30,9 @@ func TestMain(m *testing.M) {
 type binary string
 
 // buildBinary builds a command, with the storage engines of this test run.
-func program(t *testing.T, name string) binary {
+func buildBinary(t *testing.T, name string) binary {
 	t.Helper()
-	file := filepath.Join(programs, filepath.Base(name))
+	file := filepath.Join(binaryDir, filepath.Base(name))
 	if _, err := os.Stat(file); err == nil {
 		return binary(file)
 	}

@@ -17,17 +17,17 @@ import (
 )
 
 // allOptionalObjectsArgs holds the helm arguments that enable all optional objects.
-var everything = []string{"--set", "monitoring.monitors=true,monitoring.rules=true,monitoring.dashboard=true,networkPolicy.enabled=true"}
+var allOptionalObjectsArgs = []string{"--set", "monitoring.monitors=true,monitoring.rules=true,monitoring.dashboard=true,networkPolicy.enabled=true"}
 
-func TestHelmAndKustomizeGiveTheSame(t *testing.T) {
+func TestHelmAndKustomizeRenderSameObjects(t *testing.T) {
 	byKustomize := kustomize(t, "config/default")
 	compare(t, template(t, "metastore"), byKustomize)
-	for _, folder := range []string{"config/monitoring", "config/network-policy"} {
-		for key, o := range kustomize(t, folder) {
+	for _, dir := range []string{"config/monitoring", "config/network-policy"} {
+		for key, o := range kustomize(t, dir) {
 			byKustomize[key] = o
 		}
 	}
-	compare(t, template(t, "metastore", everything...), byKustomize)
+	compare(t, template(t, "metastore", allOptionalObjectsArgs...), byKustomize)
 }
 
 // compare checks that helm and kustomize render the same objects. It ignores helm's own labels and
@@ -66,7 +66,7 @@ func TestChartsPassLint(t *testing.T) {
 	}
 }
 
-func TestWrongValuesAreRefused(t *testing.T) {
+func TestInvalidValuesAreRejected(t *testing.T) {
 	for _, c := range []struct{ chart, set, want string }{
 		{"metastore", "imagee.tag=1", "additional properties 'imagee' not allowed"},
 		{"metastore", "image.tagg=1", "'/image': additional properties 'tagg' not allowed"},
@@ -92,7 +92,7 @@ func TestWrongValuesAreRefused(t *testing.T) {
 	}
 }
 
-func TestArchitecturesOfTheChart(t *testing.T) {
+func TestChartArchitectures(t *testing.T) {
 	for set, want := range map[string]string{"replicas=2": "", "architectures={amd64,arm64}": "--architectures=amd64,arm64"} {
 		d := template(t, "metastore", "--set", set).ofKind("Deployment")[0]
 		containers, _, _ := unstructured.NestedSlice(d.Object, "spec", "template", "spec", "containers")
@@ -107,7 +107,7 @@ func TestArchitecturesOfTheChart(t *testing.T) {
 	}
 }
 
-func TestImagesOfTheChart(t *testing.T) {
+func TestChartImages(t *testing.T) {
 	digest := "sha256:" + strings.Repeat("a", 64)
 	for _, c := range []struct{ set, operator, server string }{
 		{"replicas=2", "metastore.io/metastore-operator:0.2.0", "metastore.io/metastore:0.2.0"},
@@ -128,43 +128,43 @@ func TestImagesOfTheChart(t *testing.T) {
 }
 
 // permission is an RBAC grant of one verb on one resource.
-type right struct{ group, resource, verb string }
+type permission struct{ group, resource, verb string }
 
-func rights(t *testing.T, o *unstructured.Unstructured) []right {
+func permissions(t *testing.T, o *unstructured.Unstructured) []permission {
 	t.Helper()
 	role := rbacv1.ClusterRole{}
 	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, &role); err != nil {
 		t.Fatal(err)
 	}
-	var out []right
+	var out []permission
 	for _, rule := range role.Rules {
 		for _, g := range rule.APIGroups {
 			for _, r := range rule.Resources {
 				for _, v := range rule.Verbs {
-					out = append(out, right{g, r, v})
+					out = append(out, permission{g, r, v})
 				}
 			}
 		}
 	}
-	slices.SortFunc(out, func(a, b right) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
+	slices.SortFunc(out, func(a, b permission) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
 	return out
 }
 
-func TestNamespacedRightsAreAllRights(t *testing.T) {
+func TestNamespacedRBACMatchesClusterRBAC(t *testing.T) {
 	all := template(t, "metastore")["ClusterRole /metastore-operator"]
 	one := template(t, "metastore", "--set", "watchNamespace=team")
 	role, reads := one["Role team/metastore-operator"], one["ClusterRole /metastore-operator-"+namespace]
 	if role == nil || reads == nil {
 		t.Fatalf("want a Role and a ClusterRole, got %v", one.keys())
 	}
-	for _, r := range rights(t, reads) {
+	for _, r := range permissions(t, reads) {
 		if r.verb != "get" && r.verb != "list" {
 			t.Errorf("an operator of one namespace may %s %s everywhere", r.verb, r.resource)
 		}
 	}
-	union := append(rights(t, role), rights(t, reads)...)
-	slices.SortFunc(union, func(a, b right) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
-	if difference := cmp.Diff(rights(t, all), union, cmp.AllowUnexported(right{})); difference != "" {
+	union := append(permissions(t, role), permissions(t, reads)...)
+	slices.SortFunc(union, func(a, b permission) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
+	if difference := cmp.Diff(permissions(t, all), union, cmp.AllowUnexported(permission{})); difference != "" {
 		t.Errorf("cluster-wide (-), in one namespace (+):\n%s", difference)
 	}
 	none := template(t, "metastore", "--set", "watchNamespace=team,clusterReads=false,userRoles=false")
@@ -173,21 +173,21 @@ func TestNamespacedRightsAreAllRights(t *testing.T) {
 	}
 }
 
-func TestUsersHaveRightsOnEveryKind(t *testing.T) {
+func TestUserRolesCoverEveryCRD(t *testing.T) {
 	rendered := template(t, "metastore")
-	view, edit := rights(t, rendered["ClusterRole /metastore-operator-view"]), rights(t, rendered["ClusterRole /metastore-operator-edit"])
+	view, edit := permissions(t, rendered["ClusterRole /metastore-operator-view"]), permissions(t, rendered["ClusterRole /metastore-operator-edit"])
 	for _, crd := range rendered.ofKind("CustomResourceDefinition") {
 		plural, _, _ := unstructured.NestedString(crd.Object, "spec", "names", "plural")
-		if !slices.Contains(view, right{"metastore.io", plural, "watch"}) {
+		if !slices.Contains(view, permission{"metastore.io", plural, "watch"}) {
 			t.Errorf("who may view a namespace may not watch its %s", plural)
 		}
-		if !slices.Contains(edit, right{"metastore.io", plural, "create"}) {
+		if !slices.Contains(edit, permission{"metastore.io", plural, "create"}) {
 			t.Errorf("who may edit a namespace may not create its %s", plural)
 		}
 	}
 }
 
-func TestDefinitionsOutliveTheChart(t *testing.T) {
+func TestCRDsSurviveUninstall(t *testing.T) {
 	rendered := template(t, "metastore").ofKind("CustomResourceDefinition")
 	files, err := filepath.Glob(filepath.Join(root, "config", "crd", "bases", "*.yaml"))
 	if err != nil || len(files) == 0 || len(files) != len(rendered) {
@@ -204,9 +204,9 @@ func TestDefinitionsOutliveTheChart(t *testing.T) {
 }
 
 // TestManifestUsesVersionedImages checks the file that `make manifest` writes.
-func TestManifestHasTheImagesOfTheVersion(t *testing.T) {
+func TestManifestUsesVersionedImages(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "metastore.yaml")
-	cache(t, "kubernetes", "assets", "kubectl")
+	cachePath(t, "kubernetes", "assets", "kubectl")
 	out, err := command(filepath.Join(root, "hack", "release", "manifest.sh"), file,
 		"OPERATOR_IMAGE=mirror.test/operator:9", "SERVER_IMAGE=mirror.test/server:9").CombinedOutput()
 	if err != nil {

@@ -24,7 +24,7 @@ import (
 func TestKubeconformPasses(t *testing.T) {
 	schemas := writeSchemas(t, startServer(t))
 	for name, arguments := range map[string][]string{
-		"metastore":                  everything,
+		"metastore":                  allOptionalObjectsArgs,
 		"metastore in one namespace": {"--set", "watchNamespace=team"},
 		"metastore-cluster":          nil,
 	} {
@@ -47,7 +47,7 @@ func TestKubeconformPasses(t *testing.T) {
 
 func kubeconform(t *testing.T, schemas, manifests string) (string, error) {
 	t.Helper()
-	cmd := exec.Command(cache(t, "tools", "kubeconform"), "-strict", "-summary",
+	cmd := exec.Command(cachePath(t, "tools", "kubeconform"), "-strict", "-summary",
 		"-schema-location", filepath.Join(schemas, "{{.Group}}_{{.ResourceAPIVersion}}_{{.ResourceKind}}.json"))
 	cmd.Stdin = strings.NewReader(manifests)
 	out, err := cmd.CombinedOutput()
@@ -62,14 +62,14 @@ func writeSchemas(t *testing.T, config *rest.Config) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	folder := t.TempDir()
+	dir := t.TempDir()
 	var missing []string
 	err = wait.PollUntilContextTimeout(t.Context(), 100*time.Millisecond, time.Minute, true, func(context.Context) (bool, error) {
-		if err := writeGroups(folder, client); err != nil {
+		if err := writeGroups(dir, client); err != nil {
 			return false, err
 		}
-		missing = slices.DeleteFunc(schemasOfDefinitions(t), func(name string) bool {
-			_, err := os.Stat(filepath.Join(folder, name))
+		missing = slices.DeleteFunc(crdSchemaFiles(t), func(name string) bool {
+			_, err := os.Stat(filepath.Join(dir, name))
 			return err == nil
 		})
 		return len(missing) == 0, nil
@@ -77,10 +77,10 @@ func writeSchemas(t *testing.T, config *rest.Config) string {
 	if err != nil {
 		t.Fatalf("schemas of the API server: %v; missing are %v", err, missing)
 	}
-	return folder
+	return dir
 }
 
-func writeGroups(folder string, client discovery.DiscoveryInterface) error {
+func writeGroups(dir string, client discovery.DiscoveryInterface) error {
 	paths, err := client.OpenAPIV3().Paths()
 	if err != nil {
 		return err
@@ -93,7 +93,7 @@ func writeGroups(folder string, client discovery.DiscoveryInterface) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
-		if err := writeKinds(folder, data); err != nil {
+		if err := writeKinds(dir, data); err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 	}
@@ -101,13 +101,13 @@ func writeGroups(folder string, client discovery.DiscoveryInterface) error {
 }
 
 // crdSchemaFiles returns the names of the schema files for our CRDs and the third-party CRDs.
-func schemasOfDefinitions(t *testing.T) []string {
+func crdSchemaFiles(t *testing.T) []string {
 	t.Helper()
 	var out []string
-	for _, folder := range definitions {
-		files, err := filepath.Glob(filepath.Join(folder, "*.yaml"))
+	for _, dir := range crdDirs {
+		files, err := filepath.Glob(filepath.Join(dir, "*.yaml"))
 		if err != nil || len(files) == 0 {
-			t.Fatalf("no definitions in %s: %v", folder, err)
+			t.Fatalf("no definitions in %s: %v", dir, err)
 		}
 		for _, file := range files {
 			var d apiextensionsv1.CustomResourceDefinition
@@ -131,7 +131,7 @@ func schemaFile(group, version, kind string) string {
 }
 
 // writeKinds writes a schema file for each kind in an API group's OpenAPI document.
-func writeKinds(folder string, document []byte) error {
+func writeKinds(dir string, document []byte) error {
 	var doc struct {
 		Components struct {
 			Schemas map[string]map[string]any `json:"schemas"`
@@ -141,7 +141,7 @@ func writeKinds(folder string, document []byte) error {
 		return err
 	}
 	for _, schema := range doc.Components.Schemas {
-		closeSchema(schema)
+		disallowUnknownFields(schema)
 	}
 	for name, schema := range doc.Components.Schemas {
 		kinds, _ := schema["x-kubernetes-group-version-kind"].([]any)
@@ -158,7 +158,7 @@ func writeKinds(folder string, document []byte) error {
 		if err != nil {
 			return err
 		}
-		if err := os.WriteFile(filepath.Join(folder, file), data, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, file), data, 0o600); err != nil {
 			return err
 		}
 	}
@@ -166,16 +166,16 @@ func writeKinds(folder string, document []byte) error {
 }
 
 // disallowUnknownFields makes a schema reject unknown fields at any depth. A CRD's schema is fully inlined.
-func closeSchema(schema map[string]any) {
+func disallowUnknownFields(schema map[string]any) {
 	properties, _ := schema["properties"].(map[string]any)
 	for _, p := range properties {
 		if p, ok := p.(map[string]any); ok {
-			closeSchema(p)
+			disallowUnknownFields(p)
 		}
 	}
 	for _, inner := range []string{"items", "additionalProperties"} {
 		if s, ok := schema[inner].(map[string]any); ok {
-			closeSchema(s)
+			disallowUnknownFields(s)
 		}
 	}
 	if properties != nil && schema["additionalProperties"] == nil && schema["x-kubernetes-preserve-unknown-fields"] != true {

@@ -29,13 +29,13 @@ import (
 )
 
 // crdDirs lists the directories that contain our CRDs and the third-party CRDs.
-var definitions = []string{filepath.Join(root, "config", "crd", "bases"), filepath.Join("testdata", "kinds")}
+var crdDirs = []string{filepath.Join(root, "config", "crd", "bases"), filepath.Join("testdata", "kinds")}
 
 // startServer returns the config of an API server with our CRDs and the third-party CRDs that the charts,
 // config and samples use. All tests in the package share the server, so objects persist between tests.
 func startServer(t *testing.T) *rest.Config {
 	t.Helper()
-	assets := filepath.Dir(cache(t, "kubernetes", "assets", "kube-apiserver"))
+	assets := filepath.Dir(cachePath(t, "kubernetes", "assets", "kube-apiserver"))
 	server.Do(func() { server.config, server.err = startServing(assets) })
 	if server.err != nil {
 		t.Fatalf("start the API server: %v", server.err)
@@ -54,11 +54,11 @@ var server struct {
 
 // apiServerChildEnv marks the child process that runs the API server. A separate process ensures that the server stops
 // however the tests exit, because their end of the pipe is then closed.
-const serving = "INSTALL_TEST_SERVES"
+const apiServerChildEnv = "INSTALL_TEST_SERVES"
 
 func startServing(assets string) (*rest.Config, error) {
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), serving+"=true", "KUBEBUILDER_ASSETS="+assets)
+	cmd.Env = append(os.Environ(), apiServerChildEnv+"=true", "KUBEBUILDER_ASSETS="+assets)
 	// A signal to the tests' process group must not interrupt the cleanup: etcd has its own process group,
 	// and would be left running.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -87,7 +87,7 @@ func startServing(assets string) (*rest.Config, error) {
 }
 
 func init() {
-	if os.Getenv(serving) != "" {
+	if os.Getenv(apiServerChildEnv) != "" {
 		serve()
 		os.Exit(0)
 	}
@@ -98,7 +98,7 @@ func serve() {
 	ctrl.SetLogger(logr.Discard())
 	env := &envtest.Environment{
 		CRDInstallOptions:        envtest.CRDInstallOptions{MaxTime: 2 * time.Minute}, // allow for a busy machine
-		CRDDirectoryPaths:        definitions,
+		CRDDirectoryPaths:        crdDirs,
 		ErrorIfCRDPathMissing:    true,
 		ControlPlaneStartTimeout: 2 * time.Minute, // allow for a busy machine
 	}
@@ -128,7 +128,7 @@ func startAPI(t *testing.T) client.Client {
 }
 
 // dryRun validates an object with the API server, without persisting it.
-func try(ctx context.Context, c client.Client, o *unstructured.Unstructured) error {
+func dryRun(ctx context.Context, c client.Client, o *unstructured.Unstructured) error {
 	o = o.DeepCopy()
 	if o.GetNamespace() == "" {
 		o.SetNamespace("team") // ignored for cluster-scoped kinds
@@ -144,10 +144,10 @@ func try(ctx context.Context, c client.Client, o *unstructured.Unstructured) err
 }
 
 // TestAPIServerAcceptsManifests checks that the API server accepts the charts, config and samples.
-func TestAPIServerTakes(t *testing.T) {
+func TestAPIServerAcceptsManifests(t *testing.T) {
 	c := startAPI(t)
 	given := map[string]objects{
-		"the chart":                  template(t, "metastore", everything...),
+		"the chart":                  template(t, "metastore", allOptionalObjectsArgs...),
 		"the chart in one namespace": template(t, "metastore", "--set", "watchNamespace=team,priorityClassName=high,replicas=1,monitoring.monitors=true"),
 		"the chart of a cluster":     template(t, "metastore-cluster", "--set", "spec.replicas=5,labels.a=b,annotations.c=d"),
 		"config/default":             kustomize(t, "config/default"),
@@ -164,19 +164,19 @@ func TestAPIServerTakes(t *testing.T) {
 	}
 	for name, all := range given {
 		for _, key := range all.keys() {
-			if err := try(t.Context(), c, all[key]); err != nil {
+			if err := dryRun(t.Context(), c, all[key]); err != nil {
 				t.Errorf("%s: %s: %v", name, key, err)
 			}
 		}
 	}
 	wrong := template(t, "metastore-cluster", "--set", "spec.storge.size=1Gi").ofKind("MetaStoreCluster")[0]
-	if err := try(t.Context(), c, wrong); err == nil || !strings.Contains(err.Error(), `unknown field "spec.storge"`) {
+	if err := dryRun(t.Context(), c, wrong); err == nil || !strings.Contains(err.Error(), `unknown field "spec.storge"`) {
 		t.Errorf("a field that does not exist: got %v", err)
 	}
 }
 
 // TestAPIServerValidatesThirdPartyResources checks that an invalid third-party custom resource is rejected.
-func TestAPIServerKnowsTheKindsOfOthers(t *testing.T) {
+func TestAPIServerValidatesThirdPartyResources(t *testing.T) {
 	c := startAPI(t)
 	kinds := map[string]bool{}
 	for _, all := range []objects{
@@ -191,7 +191,7 @@ func TestAPIServerKnowsTheKindsOfOthers(t *testing.T) {
 			if err := unstructured.SetNestedField(o.Object, "x", "spec", "intervall"); err != nil {
 				t.Fatal(err)
 			}
-			if err := try(t.Context(), c, o); err == nil || !strings.Contains(err.Error(), `unknown field "spec.intervall"`) {
+			if err := dryRun(t.Context(), c, o); err == nil || !strings.Contains(err.Error(), `unknown field "spec.intervall"`) {
 				t.Errorf("%s with a field that does not exist: got %v", key, err)
 			}
 		}

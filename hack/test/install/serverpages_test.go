@@ -13,11 +13,11 @@ import (
 )
 
 // standaloneSections lists the sections of other pages that do not need Kubernetes.
-var byHand = map[string]string{"backup.md": "By hand", "operate.md": "Move from etcd"}
+var standaloneSections = map[string]string{"backup.md": "By hand", "operate.md": "Move from etcd"}
 
 // TestStandaloneDocsWorkAsWritten runs every command in docs/server.md and in standaloneSections, except
 // those that modify the system. It also follows the section about a three-member cluster.
-func TestThePagesWithoutKubernetesWorkAsWritten(t *testing.T) {
+func TestStandaloneDocsWorkAsWritten(t *testing.T) {
 	left := sectionsOf(t, "server.md")
 	take := func(heading string) string {
 		content, ok := left[heading]
@@ -31,7 +31,7 @@ func TestThePagesWithoutKubernetesWorkAsWritten(t *testing.T) {
 	three := startThree(t, take("Three members"))
 
 	one := openTerminal(t)
-	address, settings := one.loneMember()
+	address, settings := one.singleMember()
 	var server *exec.Cmd
 	for _, line := range commandsOf(take("One member")) {
 		switch {
@@ -46,7 +46,7 @@ func TestThePagesWithoutKubernetesWorkAsWritten(t *testing.T) {
 		t.Fatal("the section about one member starts none")
 	}
 	one.runAll(take("Full and small volumes"))
-	for page, heading := range byHand {
+	for page, heading := range standaloneSections {
 		other := *one
 		other.folder = t.TempDir()
 		other.runAll(sectionsOf(t, page)[heading])
@@ -89,7 +89,7 @@ type threeMembers struct {
 
 func startThree(t *testing.T, section string) *threeMembers {
 	t.Helper()
-	files := fenced(section, "ini")
+	files := fencedBlocks(section, "ini")
 	unit := readFile(t, "config", "debian", "metastore.service")
 	start := regexp.MustCompile(`(?m)^ExecStart=/usr/bin/(.*)$`).FindStringSubmatch(unit)
 	if start == nil {
@@ -99,9 +99,9 @@ func startThree(t *testing.T, section string) *threeMembers {
 	for i := range m.clients {
 		m.clients[i] = freeport.On("127.0.0.1")
 		machine := fmt.Sprintf("10.0.0.%d", i+1)
-		m.instead = append(m.instead, machine+":2379", m.clients[i], machine+":2380", freeport.On("127.0.0.1"))
+		m.replacements = append(m.replacements, machine+":2379", m.clients[i], machine+":2380", freeport.On("127.0.0.1"))
 	}
-	m.ask(m.clients[0])
+	m.useEndpoint(m.clients[0])
 	for i := range m.clients {
 		m.boot(i)
 	}
@@ -124,7 +124,7 @@ func (m *threeMembers) boot(i int, others ...string) {
 		value = strings.NewReplacer(append([]string{
 			"127.0.0.1:2379", freeport.On("127.0.0.1"),
 			"/var/lib/metastore", filepath.Join(m.folder, fmt.Sprint(i)),
-		}, m.instead...)...).Replace(value)
+		}, m.replacements...)...).Replace(value)
 		environment = append(environment, name+"="+value)
 	}
 	if err := os.MkdirAll(filepath.Join(m.folder, fmt.Sprint(i)), 0o700); err != nil {
@@ -140,7 +140,7 @@ func (m *threeMembers) replace(section string) {
 	if err := os.RemoveAll(filepath.Join(m.folder, "2")); err != nil {
 		m.t.Fatal(err)
 	}
-	m.instead = append(m.instead, "8e9e05c52164694d", memberID(m.t, m.run("metastore ctl member list"), "node-3"))
+	m.replacements = append(m.replacements, "8e9e05c52164694d", memberID(m.t, m.run("metastore ctl member list"), "node-3"))
 	m.runAll(section)
 	m.boot(2, "ETCD_INITIAL_CLUSTER_STATE=existing")
 	m.waitFor(m.clients[2])
@@ -164,7 +164,7 @@ func (m *threeMembers) recover(section string) {
 	for _, server := range m.servers {
 		stop(server)
 	}
-	m.boot(0, strings.TrimSpace(fenced(section, "ini")[0]))
+	m.boot(0, strings.TrimSpace(fencedBlocks(section, "ini")[0]))
 	m.waitFor(m.clients[0])
 	if members := m.run("metastore ctl member list"); strings.Count(members, "\n") != 1 {
 		m.t.Errorf("after the recovery the members are\n%s", members)

@@ -21,16 +21,16 @@ type terminal struct {
 	bin    string // this terminal's directory of binaries
 	// replacements holds pairs of a string in the documentation, such as an address, and the value that the
 	// test uses instead.
-	instead     []string
-	environment []string
+	replacements []string
+	environment  []string
 	// commandPrefix is prepended to every command.
-	around []string
+	commandPrefix []string
 }
 
 // openTerminal returns a terminal with metastore and etcdctl on PATH.
 func openTerminal(t *testing.T) *terminal {
 	t.Helper()
-	server, err := filepath.Abs(string(program(t, "./server/cmd/metastore")))
+	server, err := filepath.Abs(string(buildBinary(t, "./server/cmd/metastore")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func openTerminal(t *testing.T) *terminal {
 	}
 	return &terminal{
 		t: t, folder: t.TempDir(), bin: bin,
-		instead: []string{"rocksdb", engines[len(engines)-1]},
+		replacements: []string{"rocksdb", engines[len(engines)-1]},
 		// On a busy machine, checking a password can take seconds.
 		environment: append(os.Environ(), "PATH="+filepath.Dir(server)+":"+bin+":"+os.Getenv("PATH"),
 			"ETCDCTL_DIAL_TIMEOUT=1m", "ETCDCTL_COMMAND_TIMEOUT=1m", "KUBERNETES_SERVICE_HOST="), // never use the Kubernetes cluster that the tests may be running in
@@ -49,7 +49,7 @@ func openTerminal(t *testing.T) *terminal {
 }
 
 func (r *terminal) command(line string) *exec.Cmd {
-	words := append(append([]string{}, r.around...), "bash", "-c", "set -o pipefail; "+strings.NewReplacer(r.instead...).Replace(line))
+	words := append(append([]string{}, r.commandPrefix...), "bash", "-c", "set -o pipefail; "+strings.NewReplacer(r.replacements...).Replace(line))
 	cmd := exec.CommandContext(r.t.Context(), words[0], words[1:]...)
 	cmd.Dir, cmd.Env = r.folder, r.environment
 	return cmd
@@ -129,8 +129,8 @@ func stop(cmd *exec.Cmd) {
 
 // useEndpoint points the terminal's commands at address, instead of the default address that the
 // documentation assumes.
-func (r *terminal) ask(address string) {
-	r.instead = append(r.instead, "127.0.0.1:2379", address,
+func (r *terminal) useEndpoint(address string) {
+	r.replacements = append(r.replacements, "127.0.0.1:2379", address,
 		"metastore upgrade ", "metastore upgrade --endpoints=http://"+address+" ", "metastore keyspace ", "metastore keyspace --endpoints=http://"+address+" ",
 		"metastore group ", "metastore group --endpoints=http://"+address+" ")
 	r.environment = append(r.environment, "ETCDCTL_ENDPOINTS="+address)
@@ -138,9 +138,9 @@ func (r *terminal) ask(address string) {
 
 // singleMember returns the address and environment for a server that the documentation starts with default
 // settings, and points the terminal's commands at it.
-func (r *terminal) loneMember() (address string, environment []string) {
+func (r *terminal) singleMember() (address string, environment []string) {
 	address, peer := freeport.On("127.0.0.1"), freeport.On("127.0.0.1")
-	r.ask(address)
+	r.useEndpoint(address)
 	return address, []string{
 		"ETCD_LISTEN_CLIENT_URLS=http://" + address, "ETCD_ADVERTISE_CLIENT_URLS=http://" + address,
 		"ETCD_LISTEN_PEER_URLS=http://" + peer, "ETCD_INITIAL_ADVERTISE_PEER_URLS=http://" + peer,
@@ -159,7 +159,7 @@ func sectionsOf(t *testing.T, name string) map[string]string {
 }
 
 // fencedBlocks returns the fenced code blocks in text that have the given info string.
-func fenced(text, mark string) []string {
+func fencedBlocks(text, mark string) []string {
 	var out []string
 	for _, m := range fence.FindAllStringSubmatch(text, -1) {
 		if m[1] == mark {
@@ -171,5 +171,5 @@ func fenced(text, mark string) []string {
 
 // commandsOf returns the shell commands in a documentation section.
 func commandsOf(text string) []string {
-	return strings.FieldsFunc(strings.Join(fenced(text, "sh"), ""), func(c rune) bool { return c == '\n' })
+	return strings.FieldsFunc(strings.Join(fencedBlocks(text, "sh"), ""), func(c rune) bool { return c == '\n' })
 }

@@ -23,17 +23,17 @@ const (
 )
 
 // cachePath returns the path of a file that make builds into the cache.
-func cache(t *testing.T, path ...string) string {
+func cachePath(t *testing.T, path ...string) string {
 	t.Helper()
-	folder := os.Getenv("METASTORE_CACHE")
-	if folder == "" {
+	dir := os.Getenv("METASTORE_CACHE")
+	if dir == "" {
 		home, err := os.UserHomeDir()
 		if err != nil {
 			t.Fatal(err)
 		}
-		folder = filepath.Join(home, ".cache", "metastore")
+		dir = filepath.Join(home, ".cache", "metastore")
 	}
-	file := filepath.Join(append([]string{folder}, path...)...)
+	file := filepath.Join(append([]string{dir}, path...)...)
 	if _, err := os.Stat(file); err != nil {
 		t.Fatalf("%s is not there: `make test` gets it", file)
 	}
@@ -42,7 +42,7 @@ func cache(t *testing.T, path ...string) string {
 
 func helm(t *testing.T, arguments ...string) (string, error) {
 	t.Helper()
-	cmd := exec.Command(cache(t, "kubernetes", "bin", "helm"), arguments...)
+	cmd := exec.Command(cachePath(t, "kubernetes", "bin", "helm"), arguments...)
 	// Ignore the helm repositories, plugins and settings of the user who runs the test.
 	home := t.TempDir()
 	cmd.Env = append(os.Environ(), "HELM_CACHE_HOME="+home, "HELM_CONFIG_HOME="+home, "HELM_DATA_HOME="+home, "KUBECONFIG=/dev/null")
@@ -65,16 +65,16 @@ func template(t *testing.T, chart string, arguments ...string) objects {
 	return parse(t, out)
 }
 
-func kustomize(t *testing.T, folder string) objects {
+func kustomize(t *testing.T, dir string) objects {
 	t.Helper()
-	return kustomizeAt(t, filepath.Join(root, folder))
+	return kustomizeAt(t, filepath.Join(root, dir))
 }
 
-func kustomizeAt(t *testing.T, folder string) objects {
+func kustomizeAt(t *testing.T, dir string) objects {
 	t.Helper()
-	out, err := exec.Command(cache(t, "kubernetes", "assets", "kubectl"), "kustomize", folder).CombinedOutput()
+	out, err := exec.Command(cachePath(t, "kubernetes", "assets", "kubectl"), "kustomize", dir).CombinedOutput()
 	if err != nil {
-		t.Fatalf("kubectl kustomize %s: %v\n%s", folder, err, out)
+		t.Fatalf("kubectl kustomize %s: %v\n%s", dir, err, out)
 	}
 	return parse(t, string(out))
 }

@@ -7,7 +7,7 @@ const defaultDomain = "cluster.local"
 
 // domainFromResolvConf extracts the cluster's DNS domain from a pod's resolv.conf, whose search list contains
 // svc.DOMAIN.
-func domainIn(resolvConf string) string {
+func domainFromResolvConf(resolvConf string) string {
 	for line := range strings.Lines(resolvConf) {
 		words := strings.Fields(line)
 		if len(words) == 0 || words[0] != "search" {

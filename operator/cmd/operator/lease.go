@@ -24,7 +24,7 @@ const sharedLease = "metastore-operator.metastore.io"
 // dedicatedLease is the lock of an operator that has its own Lease. The previous release may still be running
 // and hold the shared Lease, so this lock is not acquired until no other pod of the same Deployment holds
 // that Lease. The two releases therefore never lead at the same time.
-type ownLease struct {
+type dedicatedLease struct {
 	resourcelock.Interface
 	shared coordinationv1client.LeaseInterface
 	now    func() time.Time
@@ -47,34 +47,34 @@ func newLease(config *rest.Config, o options) (resourcelock.Interface, error) {
 		return nil, fmt.Errorf("create the lock for Lease %s: %w", o.lease, err)
 	}
 	namespace, _, _ := strings.Cut(lock.Describe(), "/")
-	return ownLease{Interface: lock, shared: client.Leases(namespace), now: time.Now}, nil
+	return dedicatedLease{Interface: lock, shared: client.Leases(namespace), now: time.Now}, nil
 }
 
 // Get implements resourcelock.Interface. It is called before every attempt to acquire the Lease.
-func (l ownLease) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
+func (l dedicatedLease) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	shared, err := l.shared.Get(ctx, sharedLease, metav1.GetOptions{})
 	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err) { // RBAC may allow access only to the operator's own Lease
 		return nil, nil, fmt.Errorf("get Lease %s: %w", sharedLease, err)
 	}
-	if err == nil && l.heldBeside(shared) {
+	if err == nil && l.heldBySameDeployment(shared) {
 		return nil, nil, fmt.Errorf("%s still holds Lease %s", *shared.Spec.HolderIdentity, sharedLease)
 	}
 	return l.Interface.Get(ctx)
 }
 
 // heldBySameDeployment reports whether a pod of this operator's Deployment holds a Lease.
-func (l ownLease) heldBeside(lease *coordinationv1.Lease) bool {
+func (l dedicatedLease) heldBySameDeployment(lease *coordinationv1.Lease) bool {
 	s := lease.Spec
 	if s.HolderIdentity == nil || s.RenewTime == nil || s.LeaseDurationSeconds == nil {
 		return false
 	}
-	ends := s.RenewTime.Add(time.Duration(*s.LeaseDurationSeconds) * time.Second)
-	return l.now().Before(ends) && deploymentOf(*s.HolderIdentity) == deploymentOf(l.Identity())
+	expiresAt := s.RenewTime.Add(time.Duration(*s.LeaseDurationSeconds) * time.Second)
+	return l.now().Before(expiresAt) && deploymentName(*s.HolderIdentity) == deploymentName(l.Identity())
 }
 
 // deploymentName extracts the Deployment's name from a holder identity, which has the form
 // DEPLOYMENT-HASH-SUFFIX_ID.
-func deploymentOf(identity string) string {
+func deploymentName(identity string) string {
 	pod, _, _ := strings.Cut(identity, "_")
 	for range 2 {
 		if i := strings.LastIndexByte(pod, '-'); i >= 0 {

@@ -113,7 +113,7 @@ func run(o options) error {
 	}
 	if o.domain == "" {
 		text, _ := os.ReadFile("/etc/resolv.conf") // without that file, the default domain is used
-		o.domain = domainIn(string(text))
+		o.domain = domainFromResolvConf(string(text))
 	}
 	lease, err := newLease(config, o)
 	if err != nil {
@@ -127,11 +127,11 @@ func run(o options) error {
 	if err != nil {
 		return fmt.Errorf("create the discovery client: %w", err)
 	}
-	users, err := controller.WhoChoosesUsers(api)
+	uidPolicy, err := controller.DetectUIDPolicy(api)
 	if err != nil {
 		return err
 	}
-	if err := setup(mgr, o, users); err != nil {
+	if err := setup(mgr, o, uidPolicy); err != nil {
 		return err
 	}
 	return mgr.Start(ctrl.SetupSignalHandler())
@@ -159,22 +159,22 @@ func managerOptions(o options, lease resourcelock.Interface) ctrl.Options {
 	}
 }
 
-func setup(mgr ctrl.Manager, o options, users resources.Users) error {
-	members := member.NewEtcd(member.Options{LookTimeout: o.memberTimeout})
+func setup(mgr ctrl.Manager, o options, uidPolicy resources.UIDPolicy) error {
+	members := member.NewEtcdClient(member.Options{ObserveTimeout: o.memberTimeout})
 	r := &controller.Reconciler{
 		Client: mgr.GetClient(),
 		Live:   mgr.GetAPIReader(),
-		Members: func(_ *v1alpha1.MetaStoreCluster, c member.Credentials) member.Access {
-			return members.With(c)
+		Members: func(_ *v1alpha1.MetaStoreCluster, c member.Credentials) member.Client {
+			return members.WithCredentials(c)
 		},
 		Certificates: pki.DefaultLifetimes(),
 		Domain:       o.domain,
 		Namespace:    o.namespace,
 		Events:       mgr.GetEventRecorder("metastore-operator"),
 		ServerImage:  o.serverImage,
-		Users:        users,
+		UIDPolicy:    uidPolicy,
 		Limits:       plan.DefaultLimits(),
-		Pace:         controller.DefaultPace(),
+		Requeue:      controller.DefaultRequeueIntervals(),
 		Now:          time.Now,
 		Concurrency:  o.concurrency,
 
@@ -183,21 +183,21 @@ func setup(mgr ctrl.Manager, o options, users resources.Users) error {
 	if err := r.SetupWithManager(mgr); err != nil {
 		return fmt.Errorf("set up the cluster controller: %w", err)
 	}
-	if err := setupBackups(mgr, o, users); err != nil {
+	if err := setupBackups(mgr, o, uidPolicy); err != nil {
 		return err
 	}
 	restores := &controller.RestoreReconciler{
 		Client: mgr.GetClient(), Live: mgr.GetAPIReader(), Events: mgr.GetEventRecorder("metastore-operator"),
-		ServerImage: o.serverImage, Users: users, Architectures: o.architectures, Limits: restore.DefaultLimits(), Pace: controller.DefaultPace(), Now: time.Now,
+		ServerImage: o.serverImage, UIDPolicy: uidPolicy, Architectures: o.architectures, Limits: restore.DefaultLimits(), Requeue: controller.DefaultRequeueIntervals(), Now: time.Now,
 		Concurrency: o.concurrency,
 		Connect:     r.Connect,
-		Records:     func(c member.Credentials) member.RestoreRecords { return members.With(c) },
+		Records:     func(c member.Credentials) member.RestoreRecords { return members.WithCredentials(c) },
 		HighestKeyspaceRevision: func(ctx context.Context, c *v1alpha1.MetaStoreCluster) (int64, error) {
-			to, err := r.Connect(ctx, c)
+			conn, err := r.Connect(ctx, c)
 			if err != nil {
 				return 0, err
 			}
-			return members.With(to.Credentials).HighestKeyspaceRevision(ctx, to.Endpoints)
+			return members.WithCredentials(conn.Credentials).HighestKeyspaceRevision(ctx, conn.Endpoints)
 		},
 	}
 	if err := restores.SetupWithManager(mgr); err != nil {
@@ -205,8 +205,8 @@ func setup(mgr ctrl.Manager, o options, users resources.Users) error {
 	}
 	keyspaces := &controller.KeyspaceReconciler{
 		Client: mgr.GetClient(), Live: mgr.GetAPIReader(), Events: mgr.GetEventRecorder("metastore-operator"), Connect: r.Connect,
-		Members:      func(c member.Credentials) member.Keyspaces { return members.With(c) },
-		Certificates: pki.DefaultLifetimes(), Namespace: o.namespace, Pace: controller.KeyspacePace(), Now: time.Now, Concurrency: o.concurrency,
+		Members:      func(c member.Credentials) member.Keyspaces { return members.WithCredentials(c) },
+		Certificates: pki.DefaultLifetimes(), Namespace: o.namespace, Requeue: controller.KeyspaceRequeueIntervals(), Now: time.Now, Concurrency: o.concurrency,
 	}
 	if err := keyspaces.SetupWithManager(mgr); err != nil {
 		return fmt.Errorf("set up the keyspace controller: %w", err)
@@ -220,15 +220,15 @@ func setup(mgr ctrl.Manager, o options, users resources.Users) error {
 	return nil
 }
 
-func setupBackups(mgr ctrl.Manager, o options, users resources.Users) error {
+func setupBackups(mgr ctrl.Manager, o options, uidPolicy resources.UIDPolicy) error {
 	backups := &controller.BackupReconciler{
 		Client:      mgr.GetClient(),
 		Live:        mgr.GetAPIReader(),
 		Events:      mgr.GetEventRecorder("metastore-operator"),
 		ServerImage: o.serverImage,
-		Users:       users,
+		UIDPolicy:   uidPolicy,
 		Limits:      backup.DefaultLimits(),
-		Pace:        controller.DefaultPace(),
+		Requeue:     controller.DefaultRequeueIntervals(),
 		Now:         time.Now,
 		Concurrency: o.concurrency,
 
@@ -242,8 +242,8 @@ func setupBackups(mgr ctrl.Manager, o options, users resources.Users) error {
 		Live:        mgr.GetAPIReader(),
 		Events:      mgr.GetEventRecorder("metastore-operator"),
 		ServerImage: o.serverImage,
-		Users:       users,
-		Pace:        controller.DefaultPace(),
+		UIDPolicy:   uidPolicy,
+		Requeue:     controller.DefaultRequeueIntervals(),
 		Now:         time.Now,
 		Concurrency: o.concurrency,
 

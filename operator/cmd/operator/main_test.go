@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestBadFlagsAreRefused(t *testing.T) {
+func TestInvalidFlagsAreRejected(t *testing.T) {
 	for _, c := range []struct{ args, want string }{
 		{"--no-such-flag", "unknown flag: --no-such-flag"},
 		{"--concurrency=0", "--concurrency is 0; it must be 1 or more"},

@@ -24,17 +24,17 @@ func (r *Reconciler) act(ctx context.Context, o *observation, d backup.Decision)
 	if d.Action == backup.Nothing {
 		return nil
 	}
-	if d.Action == backup.DropTake && o.backup.Status.StartedAt == nil {
+	if d.Action == backup.RemoveBackupJob && o.backup.Status.StartedAt == nil {
 		return nil // write StartedAt first: once the Job is gone, nothing else shows that it has run
 	}
-	err := r.take(ctx, o, d.Action)
-	if d.Action == backup.CreateDelete && apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
+	err := r.execute(ctx, o, d.Action)
+	if d.Action == backup.StartDeleteJob && apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
 		d.Warning, d.Reason = true, "ArtifactLeft"
 		d.Message = "Keeping the artifact, because the namespace is being deleted and no Job can be created in it"
-		err = r.take(ctx, o, backup.DropFinalizer)
+		err = r.execute(ctx, o, backup.RemoveFinalizer)
 	}
 	if err != nil {
-		if !kube.IsOutdated(err) {
+		if !kube.IsStale(err) {
 			r.Events.Eventf(o.backup, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Action, err)
@@ -44,7 +44,7 @@ func (r *Reconciler) act(ctx context.Context, o *observation, d backup.Decision)
 		message = fmt.Sprintf("%s (%s)", d.Message, o.backup.Status.Location)
 	}
 	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(d.Action), "reason", d.Reason, "message", message)
-	if bookkeeping := d.Action == backup.AddFinalizer || d.Action == backup.DropTake && o.world.Outcome != ""; !bookkeeping {
+	if bookkeeping := d.Action == backup.AddFinalizer || d.Action == backup.RemoveBackupJob && o.state.Outcome != ""; !bookkeeping {
 		r.Events.Eventf(o.backup, nil, eventType(d.Warning), d.Reason, string(d.Action), "%s", message)
 	}
 	return nil
@@ -57,52 +57,52 @@ func eventType(warning bool) string {
 	return corev1.EventTypeNormal
 }
 
-func (r *Reconciler) take(ctx context.Context, o *observation, a backup.Action) error {
+func (r *Reconciler) execute(ctx context.Context, o *observation, a backup.Action) error {
 	b := o.backup
 	switch a {
-	case backup.AddFinalizer, backup.DropFinalizer:
+	case backup.AddFinalizer, backup.RemoveFinalizer:
 		return kube.SetFinalizer(ctx, r.Client, b, v1alpha1.FinalizerArtifact, a == backup.AddFinalizer)
-	case backup.CreateClaim:
-		return r.create(ctx, resources.DestinationClaim(b.Namespace, b.Spec.Destination.PVC))
-	case backup.CreateTake:
-		if err := r.checkCurrent(ctx, b); err != nil {
+	case backup.CreatePVC:
+		return r.create(ctx, resources.DestinationPVC(b.Namespace, b.Spec.Destination.PVC))
+	case backup.StartBackupJob:
+		if err := r.checkCacheFresh(ctx, b); err != nil {
 			return err
 		}
-		left := int64(o.world.CreatedAt.Add(o.world.Deadline).Sub(o.world.Now) / time.Second)
-		job := resources.TakeJob(b, o.cluster, o.image, r.Users, resources.ArchitecturesBeside(o.cluster, r.Architectures), o.members, max(1, left))
+		remainingSeconds := int64(o.state.CreatedAt.Add(o.state.Deadline).Sub(o.state.Now) / time.Second)
+		job := resources.BackupJob(b, o.cluster, o.image, r.UIDPolicy, resources.JobArchitectures(o.cluster, r.Architectures), o.members, max(1, remainingSeconds))
 		if b.Status.StartedAt == nil && o.cluster != nil { // a recreated Job may find the first Job's artifact
-			job.Annotations = map[string]string{annotationApplied: strconv.FormatInt(applied(o.cluster), 10)}
+			job.Annotations = map[string]string{annotationAppliedIndex: strconv.FormatInt(maxAppliedIndex(o.cluster), 10)}
 		}
 		if err := r.createJob(ctx, job); err != nil {
 			return err
 		}
-		o.take = job
+		o.backupJob = job
 		return nil
-	case backup.CreateDelete:
-		return r.createJob(ctx, resources.DeleteJob(b, o.cluster, o.image, r.Users, resources.ArchitecturesBeside(o.cluster, r.Architectures), o.world.Leftovers))
-	case backup.DropTake:
-		return kube.DeleteObserved(ctx, r.Client, o.take, client.PropagationPolicy(metav1.DeletePropagationForeground))
+	case backup.StartDeleteJob:
+		return r.createJob(ctx, resources.DeleteJob(b, o.cluster, o.image, r.UIDPolicy, resources.JobArchitectures(o.cluster, r.Architectures), o.state.MayHavePartialOutput))
+	case backup.RemoveBackupJob:
+		return kube.DeleteObserved(ctx, r.Client, o.backupJob, client.PropagationPolicy(metav1.DeletePropagationForeground))
 	case backup.DeleteBackup:
 		return kube.DeleteObserved(ctx, r.Client, b)
 	}
 	return fmt.Errorf("unknown action: %s", a)
 }
 
-// checkCacheFresh returns kube.ErrStale if the cached backup is out of date. Right after a leader election,
+// checkCacheFresh returns kube.ErrReconnect if the cached backup is out of date. Right after a leader election,
 // the cache may not show yet that the backup has finished, although its Job is already gone.
-func (r *Reconciler) checkCurrent(ctx context.Context, b *v1alpha1.MetaStoreBackup) error {
-	now, err := kube.Fetch(ctx, r.Live, b, b.Name, &v1alpha1.MetaStoreBackup{})
-	if err == nil && (now == nil || now.ResourceVersion != b.ResourceVersion) {
-		return kube.ErrOutdated
+func (r *Reconciler) checkCacheFresh(ctx context.Context, b *v1alpha1.MetaStoreBackup) error {
+	latest, err := kube.Fetch(ctx, r.Live, b, b.Name, &v1alpha1.MetaStoreBackup{})
+	if err == nil && (latest == nil || latest.ResourceVersion != b.ResourceVersion) {
+		return kube.ErrStale
 	}
 	return err
 }
 
 // annotationAppliedIndex stores State.AppliedIndexAtStart on the backup Job.
-const annotationApplied = "metastore.io/applied-index"
+const annotationAppliedIndex = "metastore.io/applied-index"
 
 // maxAppliedIndex returns the highest applied index of any member.
-func applied(c *v1alpha1.MetaStoreCluster) (index int64) {
+func maxAppliedIndex(c *v1alpha1.MetaStoreCluster) (index int64) {
 	for _, m := range c.Status.Members {
 		index = max(index, m.AppliedIndex)
 	}
@@ -110,18 +110,18 @@ func applied(c *v1alpha1.MetaStoreCluster) (index int64) {
 }
 
 func (r *Reconciler) createJob(ctx context.Context, job *batchv1.Job) error {
-	if err := kube.PlaceBesideArchiver(ctx, r.Live, job); err != nil {
+	if err := kube.ColocateWithArchiver(ctx, r.Live, job); err != nil {
 		return err
 	}
 	return r.create(ctx, job)
 }
 
-// create creates an object. It returns kube.ErrStale if the object exists, because an earlier reconcile has
+// create creates an object. It returns kube.ErrReconnect if the object exists, because an earlier reconcile has
 // then created it and the cache has not caught up.
 func (r *Reconciler) create(ctx context.Context, o client.Object) error {
 	if err := r.Client.Create(ctx, o, client.FieldOwner(resources.FieldManager)); err != nil {
 		if apierrors.IsAlreadyExists(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
-			return kube.ErrOutdated
+			return kube.ErrStale
 		}
 		return fmt.Errorf("create %s: %w", o.GetName(), err)
 	}
@@ -134,8 +134,8 @@ func (o *observation) startedAt() *metav1.Time {
 	switch {
 	case o.backup.Status.StartedAt != nil:
 		return o.backup.Status.StartedAt.DeepCopy()
-	case o.take != nil:
-		return o.take.CreationTimestamp.DeepCopy()
+	case o.backupJob != nil:
+		return o.backupJob.CreationTimestamp.DeepCopy()
 	}
 	return nil
 }

@@ -10,42 +10,42 @@ import (
 
 // Backup metrics, labeled by namespace and cluster.
 var (
-	ended = prometheus.NewCounterVec(prometheus.CounterOpts{
+	backupsTotal = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "metastore_operator_backups_total",
 		Help: "Number of finished backups, by outcome (Complete or Failed).",
 	}, []string{"namespace", "cluster", "outcome"})
-	durations = prometheus.NewHistogramVec(prometheus.HistogramOpts{
+	backupDuration = prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name:    "metastore_operator_backup_duration_seconds",
 		Help:    "Duration of completed backups in seconds, measured from their first attempt.",
 		Buckets: prometheus.ExponentialBuckets(1, 4, 8), // up to 4.5 hours
 	}, []string{"namespace", "cluster"})
 )
 
-func init() { metrics.Registry.MustRegister(ended, durations) }
+func init() { metrics.Registry.MustRegister(backupsTotal, backupDuration) }
 
 // InitMetrics initializes a cluster's backup counters to 0. Prometheus sees no increase for a counter that
 // first appears with the value 1.
-func BeginCounting(namespace, cluster string) {
+func InitMetrics(namespace, cluster string) {
 	for _, outcome := range []backup.Outcome{backup.Complete, backup.Failed} {
-		ended.WithLabelValues(namespace, cluster, string(outcome))
+		backupsTotal.WithLabelValues(namespace, cluster, string(outcome))
 	}
 }
 
 // DeleteMetrics deletes the time series of a deleted cluster.
-func ForgetMetrics(namespace, cluster string) {
+func DeleteMetrics(namespace, cluster string) {
 	labels := prometheus.Labels{"namespace": namespace, "cluster": cluster}
-	ended.DeletePartialMatch(labels)
-	durations.DeletePartialMatch(labels)
+	backupsTotal.DeletePartialMatch(labels)
+	backupDuration.DeletePartialMatch(labels)
 }
 
 // recordOutcome updates the metrics for a cluster backup that has just finished.
-func count(b *v1alpha1.MetaStoreBackup, o backup.Outcome) {
+func recordOutcome(b *v1alpha1.MetaStoreBackup, o backup.Outcome) {
 	if b.Spec.KeyspaceRef != nil {
 		return // limit the cardinality: there may be thousands of keyspaces
 	}
 	namespace, cluster := b.Namespace, b.Spec.ClusterRef.Name
-	ended.WithLabelValues(namespace, cluster, string(o)).Inc()
+	backupsTotal.WithLabelValues(namespace, cluster, string(o)).Inc()
 	if s := b.Status; o == backup.Complete && s.StartedAt != nil && s.CompletedAt != nil {
-		durations.WithLabelValues(namespace, cluster).Observe(s.CompletedAt.Sub(s.StartedAt.Time).Seconds())
+		backupDuration.WithLabelValues(namespace, cluster).Observe(s.CompletedAt.Sub(s.StartedAt.Time).Seconds())
 	}
 }

@@ -27,21 +27,21 @@ type observation struct {
 	cluster *v1alpha1.MetaStoreCluster
 	image   string
 	// members describes how the Job connects to the members. It is empty if the Job does not connect.
-	members      resources.Members
-	take, delete *batchv1.Job
-	world        backup.World
+	members              resources.MemberConnection
+	backupJob, deleteJob *batchv1.Job
+	state                backup.State
 }
 
 func (r *Reconciler) observe(ctx context.Context, b *v1alpha1.MetaStoreBackup) (*observation, error) {
-	o := &observation{backup: b, world: backup.World{
+	o := &observation{backup: b, state: backup.State{
 		Now: r.Now(), Limits: r.Limits, CreatedAt: b.CreationTimestamp.Time,
 		Deadline:       time.Duration(resources.BackupDeadlineSeconds(&b.Spec.BackupSettings)) * time.Second,
 		Outcome:        kube.BackupOutcome(b),
 		Deleting:       b.DeletionTimestamp != nil,
 		DeleteArtifact: b.Spec.DeletionPolicy == v1alpha1.ArtifactDelete,
-		Finalizer:      controllerutil.ContainsFinalizer(b, v1alpha1.FinalizerArtifact),
+		HasFinalizer:   controllerutil.ContainsFinalizer(b, v1alpha1.FinalizerArtifact),
 	}}
-	w := &o.world
+	w := &o.state
 	if w.Deleting {
 		w.DeletingAt = b.DeletionTimestamp.Time
 	}
@@ -61,9 +61,9 @@ func (r *Reconciler) observe(ctx context.Context, b *v1alpha1.MetaStoreBackup) (
 		}
 		w.InUse = used[b.Name]
 	}
-	w.Leftovers = w.Outcome != backup.Complete && w.Take == nil && b.Status.StartedAt != nil && resources.HasOwnPlace(b)
-	starting := w.Take == nil && w.Outcome == "" && !w.Deleting
-	if !starting && !(w.Deleting && w.Finalizer) {
+	w.MayHavePartialOutput = w.Outcome != backup.Complete && w.BackupJob == nil && b.Status.StartedAt != nil && resources.HasUniquePath(b)
+	starting := w.BackupJob == nil && w.Outcome == "" && !w.Deleting
+	if !starting && !(w.Deleting && w.HasFinalizer) {
 		return o, nil
 	}
 	if b.Spec.KeyspaceRef == nil {
@@ -76,56 +76,56 @@ func (r *Reconciler) observe(ctx context.Context, b *v1alpha1.MetaStoreBackup) (
 			return nil, err
 		}
 	}
-	o.image = r.imageOf(o)
+	o.image = r.imageForJob(o)
 	if starting {
 		return o, r.observeInputs(ctx, o)
 	}
-	if w.Delete == nil {
-		if err := r.observeOthers(ctx, o); err != nil {
+	if w.DeleteJob == nil {
+		if err := r.observeOtherBackups(ctx, o); err != nil {
 			return nil, err
 		}
 	}
-	return o, r.observeClaim(ctx, o)
+	return o, r.observePVC(ctx, o)
 }
 
 // observeInputs resolves everything that the backup Job needs.
 func (r *Reconciler) observeInputs(ctx context.Context, o *observation) error {
-	found, err := r.search(o).Find(ctx)
-	o.members, o.world.Hindrance = found.Members, found.Hindrance
-	o.world.ClaimMissing, o.world.ClaimGone = found.ClaimMissing, found.ClaimGone
+	found, err := r.inputQuery(o).Find(ctx)
+	o.members, o.state.Blocker = found.Members, found.Blocker
+	o.state.PVCMissing, o.state.PVCGone = found.PVCMissing, found.PVCGone
 	return err
 }
 
 // observePVC looks up the PVC from which the artifact is deleted.
-func (r *Reconciler) observeClaim(ctx context.Context, o *observation) error {
-	found, err := r.search(o).FindClaim(ctx)
-	o.world.Hindrance, o.world.ClaimGone = found.Hindrance, found.ClaimGone
+func (r *Reconciler) observePVC(ctx context.Context, o *observation) error {
+	found, err := r.inputQuery(o).FindPVC(ctx)
+	o.state.Blocker, o.state.PVCGone = found.Blocker, found.PVCGone
 	return err
 }
 
-func (r *Reconciler) search(o *observation) inputs.Search {
-	return inputs.Search{Cached: r.Client, Live: r.Live, Owner: o.backup, Spec: &o.backup.Spec, Path: "spec", Cluster: o.cluster}
+func (r *Reconciler) inputQuery(o *observation) inputs.Query {
+	return inputs.Query{Cached: r.Client, Live: r.Live, Owner: o.backup, Spec: &o.backup.Spec, Path: "spec", Cluster: o.cluster}
 }
 
 // observeOtherBackups determines which cluster the artifact came from, and whether another backup of the same
 // cluster or keyspace remains. It bypasses the cache, so that if two backups are deleted concurrently, at
 // least one of them sees the other's deletion.
-func (r *Reconciler) observeOthers(ctx context.Context, o *observation) error {
+func (r *Reconciler) observeOtherBackups(ctx context.Context, o *observation) error {
 	m := o.backup.Status.Manifest
-	if m == nil && o.world.Take != nil && o.world.Take.Result != nil {
-		m = o.world.Take.Result.Manifest // the Job had completed when the backup was deleted
+	if m == nil && o.state.BackupJob != nil && o.state.BackupJob.Result != nil {
+		m = o.state.BackupJob.Result.Manifest // the Job had completed when the backup was deleted
 	}
 	if m == nil {
 		return nil
 	}
-	o.world.Foreign = !resources.HasOwnPlace(o.backup) && (o.cluster == nil || o.cluster.Status.ClusterID != m.ClusterID)
+	o.state.MaybeForeign = !resources.HasUniquePath(o.backup) && (o.cluster == nil || o.cluster.Status.ClusterID != m.ClusterID)
 	list := &v1alpha1.MetaStoreBackupList{}
 	if err := r.Live.List(ctx, list, client.InNamespace(o.backup.Namespace)); err != nil {
 		return fmt.Errorf("list backups: %w", err)
 	}
-	o.world.OtherStays = slices.ContainsFunc(list.Items, func(b v1alpha1.MetaStoreBackup) bool {
+	o.state.OtherBackupRemains = slices.ContainsFunc(list.Items, func(b v1alpha1.MetaStoreBackup) bool {
 		return b.UID != o.backup.UID && b.DeletionTimestamp == nil && kube.BackupOutcome(&b) == backup.Complete &&
-			resources.BackUpTheSame(&b.Spec, &o.backup.Spec)
+			resources.SameBackupSource(&b.Spec, &o.backup.Spec)
 	})
 	return nil
 }
@@ -134,11 +134,11 @@ func (r *Reconciler) observeOthers(ctx context.Context, o *observation) error {
 // backup uses the operator's default image, and a deletion uses the image that took the backup. That image
 // may be too old to check an artifact's origin or completeness, so a deletion that needs these checks uses
 // the default image.
-func (r *Reconciler) imageOf(o *observation) string {
+func (r *Reconciler) imageForJob(o *observation) string {
 	switch {
-	case o.world.Deleting && (o.world.Leftovers || !resources.HasOwnPlace(o.backup)):
+	case o.state.Deleting && (o.state.MayHavePartialOutput || !resources.HasUniquePath(o.backup)):
 		return r.ServerImage
-	case o.world.Deleting && o.backup.Status.Image != "":
+	case o.state.Deleting && o.backup.Status.Image != "":
 		return o.backup.Status.Image
 	}
 	return resources.BackupImage(o.cluster, r.ServerImage)
@@ -146,38 +146,38 @@ func (r *Reconciler) imageOf(o *observation) string {
 
 func (r *Reconciler) observeJobs(ctx context.Context, o *observation) error {
 	var err error
-	if o.take, err = r.job(ctx, o, resources.TakeJobName(o.backup.Name)); err != nil {
+	if o.backupJob, err = r.getJob(ctx, o, resources.BackupJobName(o.backup.Name)); err != nil {
 		return err
 	}
-	if o.delete, err = r.job(ctx, o, resources.DeleteJobName(o.backup.Name)); err != nil {
+	if o.deleteJob, err = r.getJob(ctx, o, resources.DeleteJobName(o.backup.Name)); err != nil {
 		return err
 	}
-	if o.world.Take, err = r.facts(ctx, o.take); err != nil {
+	if o.state.BackupJob, err = r.jobState(ctx, o.backupJob); err != nil {
 		return err
 	}
-	if o.take != nil { // Jobs created by older operators lack the annotation
-		o.world.AppliedBefore, _ = strconv.ParseInt(o.take.Annotations[annotationApplied], 10, 64)
-		o.world.OwnPlace = resources.HasOwnPlace(o.backup) && resources.TakenArtifact(o.take) == resources.BackupArtifact(o.backup)
+	if o.backupJob != nil { // Jobs created by older operators lack the annotation
+		o.state.AppliedIndexAtStart, _ = strconv.ParseInt(o.backupJob.Annotations[annotationAppliedIndex], 10, 64)
+		o.state.UniquePath = resources.HasUniquePath(o.backup) && resources.ArtifactFromJob(o.backupJob) == resources.BackupArtifact(o.backup)
 	}
-	o.world.Delete, err = r.facts(ctx, o.delete)
+	o.state.DeleteJob, err = r.jobState(ctx, o.deleteJob)
 	return err
 }
 
 // jobState returns the state of a Job. If the Job has finished without a result, its pods are read again from
 // the API server, because the cache may not show their termination yet.
-func (r *Reconciler) facts(ctx context.Context, j *batchv1.Job) (*backup.Job, error) {
-	f, err := kube.JobFacts(ctx, r.Client, r.Live, j)
+func (r *Reconciler) jobState(ctx context.Context, j *batchv1.Job) (*backup.Job, error) {
+	f, err := kube.JobState(ctx, r.Client, r.Live, j)
 	if err != nil || f == nil || f.Result != nil || !f.Complete && !f.Failed {
 		return f, err
 	}
-	return kube.JobFacts(ctx, r.Live, r.Live, j)
+	return kube.JobState(ctx, r.Live, r.Live, j)
 }
 
 // getJob returns the named Job if this backup owns it, and otherwise nil. A Job of a previous backup with the
 // same name is about to be garbage-collected.
-func (r *Reconciler) job(ctx context.Context, o *observation, name string) (*batchv1.Job, error) {
+func (r *Reconciler) getJob(ctx context.Context, o *observation, name string) (*batchv1.Job, error) {
 	from := client.Reader(r.Client)
-	if o.world.Deleting { // the cache may miss a new Job, which would then not be stopped
+	if o.state.Deleting { // the cache may miss a new Job, which would then not be stopped
 		from = r.Live
 	}
 	j := &batchv1.Job{}

@@ -43,9 +43,9 @@ type Reconciler struct {
 	// resources.Architectures.
 	Architectures []string
 	// UIDPolicy determines who assigns the user and group IDs of pods.
-	Users  resources.Users
-	Limits backup.Limits
-	Pace   kube.Pace
+	UIDPolicy resources.UIDPolicy
+	Limits    backup.Limits
+	Requeue   kube.RequeueIntervals
 	// Now returns the current time. Tests replace it.
 	Now func() time.Time
 	// Concurrency is the maximum number of concurrent reconciles.
@@ -54,12 +54,12 @@ type Reconciler struct {
 
 // SetupWithManager registers the reconciler and its watches.
 func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
-	r.Events = kube.ShortenNotes(r.Events)
+	r.Events = kube.TruncateNotes(r.Events)
 	return ctrl.NewControllerManagedBy(mgr).
 		Named("metastorebackup").
 		For(&v1alpha1.MetaStoreBackup{}, builder.WithPredicates(predicate.GenerationChangedPredicate{})).
 		Owns(&batchv1.Job{}).
-		WithOptions(r.Pace.Options(r.Concurrency)).
+		WithOptions(r.Requeue.Options(r.Concurrency)).
 		Complete(r)
 }
 
@@ -74,38 +74,38 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	if err != nil {
 		return ctrl.Result{}, fmt.Errorf("observe state: %w", err)
 	}
-	d := backup.Next(o.world)
+	d := backup.Next(o.state)
 	actErr := r.act(ctx, o, d)
-	if gone := actErr == nil && d.Action == backup.DropFinalizer; !gone {
-		if err := r.report(ctx, o, d, actErr); err != nil {
-			if kube.IsOutdated(err) {
-				return ctrl.Result{RequeueAfter: r.Pace.Step}, nil
+	if gone := actErr == nil && d.Action == backup.RemoveFinalizer; !gone {
+		if err := r.updateStatus(ctx, o, d, actErr); err != nil {
+			if kube.IsStale(err) {
+				return ctrl.Result{RequeueAfter: r.Requeue.AfterStep}, nil
 			}
 			return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 		}
 	}
-	return r.again(o, d, actErr)
+	return r.requeue(o, d, actErr)
 }
 
 // requeue returns when to reconcile next. The controller does not watch the pods of Jobs, so it polls while a
 // Job is running.
-func (r *Reconciler) again(o *observation, d backup.Decision, actErr error) (ctrl.Result, error) {
+func (r *Reconciler) requeue(o *observation, d backup.Decision, actErr error) (ctrl.Result, error) {
 	var next time.Duration
 	switch {
-	case kube.IsOutdated(actErr):
-		return ctrl.Result{RequeueAfter: r.Pace.Busy}, nil
+	case kube.IsStale(actErr):
+		return ctrl.Result{RequeueAfter: r.Requeue.Waiting}, nil
 	case actErr != nil:
 		return ctrl.Result{}, actErr
 	case d.Action != backup.Nothing || d.Outcome != "":
-		return ctrl.Result{RequeueAfter: r.Pace.Step}, nil
-	case o.world.Outcome != "" && !o.world.Deleting:
-	case o.world.Take != nil || o.world.Delete != nil:
-		next = r.Pace.Busy
+		return ctrl.Result{RequeueAfter: r.Requeue.AfterStep}, nil
+	case o.state.Outcome != "" && !o.state.Deleting:
+	case o.state.BackupJob != nil || o.state.DeleteJob != nil:
+		next = r.Requeue.Waiting
 	default:
-		next = r.Pace.Steady
+		next = r.Requeue.Idle
 	}
-	if !d.Wake.IsZero() {
-		until := max(r.Pace.Step, d.Wake.Sub(o.world.Now))
+	if !d.RequeueAt.IsZero() {
+		until := max(r.Requeue.AfterStep, d.RequeueAt.Sub(o.state.Now))
 		if next == 0 || until < next {
 			next = until
 		}

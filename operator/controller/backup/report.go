@@ -19,21 +19,21 @@ import (
 
 // updateStatus writes the status if it has changed. The patch uses optimistic locking, so that the outcome of
 // a backup is reported and counted only once.
-func (r *Reconciler) report(ctx context.Context, o *observation, d backup.Decision, actErr error) error {
+func (r *Reconciler) updateStatus(ctx context.Context, o *observation, d backup.Decision, actErr error) error {
 	updated := o.backup.DeepCopy()
 	s := &updated.Status
 	s.StartedAt = o.startedAt()
-	s.Image = cmp.Or(s.Image, jobImage(o.take))
-	s.Artifact = cmp.Or(s.Artifact, resources.TakenArtifact(o.take), resources.BackupArtifact(o.backup))
+	s.Image = cmp.Or(s.Image, jobImage(o.backupJob))
+	s.Artifact = cmp.Or(s.Artifact, resources.ArtifactFromJob(o.backupJob), resources.BackupArtifact(o.backup))
 	s.Location = resources.Location(o.backup.Spec.Destination, s.Artifact)
 	if d.Outcome != "" {
-		now := metav1.NewTime(o.world.Now.Truncate(time.Second))
+		now := metav1.NewTime(o.state.Now.Truncate(time.Second))
 		s.CompletedAt, s.Manifest = &now, d.Manifest
 	}
 	if actErr == nil {
 		s.ObservedGeneration = o.backup.Generation
 	}
-	if kube.IsOutdated(actErr) {
+	if kube.IsStale(actErr) {
 		actErr = nil
 	}
 	o.setConditions(s, d, actErr)
@@ -52,14 +52,14 @@ func (r *Reconciler) report(ctx context.Context, o *observation, d backup.Decisi
 // never both.
 func (o *observation) setConditions(s *v1alpha1.MetaStoreBackupStatus, d backup.Decision, actErr error) {
 	set := func(conditionType string, c metav1.Condition) {
-		kube.SetCondition(&s.Conditions, o.backup, o.world.Now, conditionType, c)
+		kube.SetCondition(&s.Conditions, o.backup, o.state.Now, conditionType, c)
 	}
 	reason, message := d.Reason, d.Message
 	if actErr != nil {
 		reason, message = "ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
 	}
 	switch {
-	case o.world.Outcome != "":
+	case o.state.Outcome != "":
 		return // the conditions of a finished backup never change
 	case d.Outcome == backup.Complete:
 		set(v1alpha1.ConditionComplete, kube.True(reason, message))
@@ -76,7 +76,7 @@ func (o *observation) setConditions(s *v1alpha1.MetaStoreBackupStatus, d backup.
 	}
 	set(v1alpha1.ConditionReady, kube.False(reason, message))
 	present, absent := v1alpha1.ConditionReconciling, v1alpha1.ConditionStalled
-	if h := o.world.Hindrance; h != nil && h.Input && d.Reason == h.Reason {
+	if h := o.state.Blocker; h != nil && h.NeedsUser && d.Reason == h.Reason {
 		present, absent = absent, present // the user has to act
 	}
 	set(present, kube.True(reason, message))
@@ -86,12 +86,12 @@ func (o *observation) setConditions(s *v1alpha1.MetaStoreBackupStatus, d backup.
 // notify emits an event if the reason of Ready changes without a step, and updates the metrics for a finished
 // backup. Steps emit their own events.
 func (r *Reconciler) notify(o *observation, updated *v1alpha1.MetaStoreBackup, d backup.Decision) {
-	was := meta.FindStatusCondition(o.backup.Status.Conditions, v1alpha1.ConditionReady)
-	is := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionReady)
-	if d.Action == backup.Nothing && is != nil && (was == nil || was.Reason != is.Reason) && is.Reason != "Running" {
-		r.Events.Eventf(updated, nil, eventType(d.Warning), is.Reason, "Backup", "%s", is.Message)
+	before := meta.FindStatusCondition(o.backup.Status.Conditions, v1alpha1.ConditionReady)
+	after := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionReady)
+	if d.Action == backup.Nothing && after != nil && (before == nil || before.Reason != after.Reason) && after.Reason != "Running" {
+		r.Events.Eventf(updated, nil, eventType(d.Warning), after.Reason, "Backup", "%s", after.Message)
 	}
 	if d.Outcome != "" {
-		count(updated, d.Outcome)
+		recordOutcome(updated, d.Outcome)
 	}
 }

@@ -21,10 +21,10 @@ func (r *Reconciler) act(ctx context.Context, o *observation, d plan.Decision) e
 	if d.Step.Action == plan.Nothing {
 		return nil
 	}
-	err := r.take(ctx, o, d.Step)
+	err := r.executeStep(ctx, o, d.Step)
 	o.countStep(d, err)
 	if err != nil {
-		if !transient(err) {
+		if !isTransient(err) {
 			r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Step.Action), "%s: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Step, err)
@@ -36,40 +36,40 @@ func (r *Reconciler) act(ctx context.Context, o *observation, d plan.Decision) e
 	return nil
 }
 
-func (r *Reconciler) take(ctx context.Context, o *observation, s plan.Step) error {
+func (r *Reconciler) executeStep(ctx context.Context, o *observation, s plan.Step) error {
 	switch s.Action {
 	case plan.ApplyObject:
-		return r.applyDiffering(ctx, o, s.Object, o.wanted[s.Object], "")
+		return r.applyAndTrack(ctx, o, s.Object, o.toApply[s.Object], "")
 	case plan.WriteSettings:
-		return r.applyDiffering(ctx, o, settingsObject(o), r.wantedSettings(o), "")
+		return r.applyAndTrack(ctx, o, configMapKey(o), r.desiredConfigMap(o), "")
 	case plan.ApplySet:
-		return r.applySet(ctx, o, s.Replicas)
+		return r.applyStatefulSet(ctx, o, s.Replicas)
 	case plan.DropSet:
-		return kube.DeleteObserved(ctx, r.Client, o.set, client.PropagationPolicy(metav1.DeletePropagationOrphan))
+		return kube.DeleteObserved(ctx, r.Client, o.statefulSet, client.PropagationPolicy(metav1.DeletePropagationOrphan))
 	case plan.DeletePod, plan.ForceDeletePod:
 		return r.deletePod(ctx, o, s)
 	case plan.KeepPod, plan.ReleasePod:
-		return r.keepPod(ctx, o.pods[s.Ordinal], s.Action == plan.KeepPod)
+		return r.setPodFinalizer(ctx, o.pods[s.Ordinal], s.Action == plan.KeepPod)
 	case plan.MarkStopped, plan.MarkServing:
-		return r.answerMark(ctx, o, s)
+		return r.acknowledgeRestorePhase(ctx, o, s)
 	case plan.HoldDeletion, plan.ReleaseDeletion:
-		return r.holdDeletion(ctx, o, s.Action == plan.HoldDeletion)
+		return r.setClusterFinalizer(ctx, o, s.Action == plan.HoldDeletion)
 	case plan.MakeBackup:
-		return r.makeBackup(ctx, o, s.Object)
+		return r.createBackup(ctx, o, s.Object)
 	case plan.DropConfirmation:
-		return r.dropConfirmation(ctx, o)
+		return r.dropApproval(ctx, o)
 	case plan.GrowVolume, plan.RecordMember, plan.DeleteVolume, plan.MarkSurvivor, plan.EndRecovery, plan.OwnVolume, plan.DisownVolume, plan.KeepVolume,
 		plan.HoldVolume, plan.ReleaseVolume, plan.GiveUpGrowth:
-		return r.changeClaim(ctx, o, s)
+		return r.executePVCStep(ctx, o, s)
 	}
-	return r.changeMembers(ctx, o, s)
+	return r.executeMemberStep(ctx, o, s)
 }
 
 func (r *Reconciler) deletePod(ctx context.Context, o *observation, s plan.Step) error {
 	pod, ok := o.pods[s.Ordinal]
 	switch {
 	case !ok:
-		return kube.ErrOutdated
+		return kube.ErrStale
 	case s.Action == plan.ForceDeletePod:
 		return kube.DeleteObserved(ctx, r.Client, pod, client.GracePeriodSeconds(0))
 	}
@@ -78,29 +78,29 @@ func (r *Reconciler) deletePod(ctx context.Context, o *observation, s plan.Step)
 
 // applyStatefulSet applies the StatefulSet only if it is unchanged since it was observed, so that a replica
 // count derived from a stale version cannot overwrite a newer one.
-func (r *Reconciler) applySet(ctx context.Context, o *observation, replicas int) error {
+func (r *Reconciler) applyStatefulSet(ctx context.Context, o *observation, replicas int) error {
 	switch {
-	case o.set == nil:
-		return kube.Apply(ctx, r.Client, r.Live, r.setWithReplicas(o, replicas), "")
+	case o.statefulSet == nil:
+		return kube.Apply(ctx, r.Client, r.Live, r.desiredStatefulSet(o, replicas), "")
 	case !o.world.StatefulSet.Differs: // leave the template unchanged, even if the spec is invalid
-		return kube.PatchObserved(ctx, r.Client, o.set, map[string]any{
-			"metadata": map[string]any{"resourceVersion": o.set.ResourceVersion}, "spec": map[string]any{"replicas": replicas},
+		return kube.PatchObserved(ctx, r.Client, o.statefulSet, map[string]any{
+			"metadata": map[string]any{"resourceVersion": o.statefulSet.ResourceVersion}, "spec": map[string]any{"replicas": replicas},
 		})
 	}
-	return r.applyDiffering(ctx, o, setObject(o), r.setWithReplicas(o, replicas), o.set.ResourceVersion)
+	return r.applyAndTrack(ctx, o, statefulSetKey(o), r.desiredStatefulSet(o, replicas), o.statefulSet.ResourceVersion)
 }
 
 // applyAndTrack applies an out-of-date object and records the apply, to detect someone else repeatedly
 // reverting the change.
-func (r *Reconciler) applyDiffering(ctx context.Context, o *observation, name string, wanted client.Object, version string) error {
-	if err := kube.Apply(ctx, r.Client, r.Live, wanted, version); err != nil {
+func (r *Reconciler) applyAndTrack(ctx context.Context, o *observation, name string, desired client.Object, version string) error {
+	if err := kube.Apply(ctx, r.Client, r.Live, desired, version); err != nil {
 		return err
 	}
-	r.contests.Applied(client.ObjectKeyFromObject(o.cluster), name, wanted, o.now)
+	r.contests.RecordApply(client.ObjectKeyFromObject(o.cluster), name, desired, o.now)
 	return nil
 }
 
-func (r *Reconciler) changeMembers(ctx context.Context, o *observation, s plan.Step) error {
+func (r *Reconciler) executeMemberStep(ctx context.Context, o *observation, s plan.Step) error {
 	id := member.ID(s.Member)
 	switch s.Action {
 	case plan.AddLearner:
@@ -109,9 +109,9 @@ func (r *Reconciler) changeMembers(ctx context.Context, o *observation, s plan.S
 	case plan.UpdatePeerURL:
 		return o.access.UpdatePeerURL(ctx, o.voterEndpoints(), id, resources.PeerURL(o.cluster, s.Ordinal, s.PeerTLS))
 	case plan.EnableAuth:
-		return o.access.EnableAuth(ctx, o.voterEndpoints(), o.auth.wanted)
+		return o.access.EnableAuth(ctx, o.voterEndpoints(), o.auth.desired)
 	case plan.ChangePassword:
-		return o.access.ChangePassword(ctx, o.voterEndpoints(), o.auth.wanted)
+		return o.access.ChangePassword(ctx, o.voterEndpoints(), o.auth.desired)
 	case plan.DisableAuth:
 		return o.access.DisableAuth(ctx, o.voterEndpoints())
 	case plan.Promote:
@@ -130,7 +130,7 @@ func (r *Reconciler) changeMembers(ctx context.Context, o *observation, s plan.S
 				return o.access.MoveLeader(ctx, o.clientURL(m.Ordinal), id)
 			}
 		}
-		return kube.ErrOutdated
+		return kube.ErrStale
 	}
 	return fmt.Errorf("unknown action %q", s.Action)
 }
@@ -147,7 +147,7 @@ func (r *Reconciler) removeMember(ctx context.Context, o *observation, s plan.St
 func (o *observation) voterEndpoints() []string {
 	var out []string
 	for _, m := range o.world.Members {
-		if m.Answers && !m.Learner {
+		if m.Responsive && !m.Learner {
 			out = append(out, o.clientURL(m.Ordinal))
 		}
 	}

@@ -11,14 +11,14 @@ import (
 
 // The operator presents only valid certificates to members. An invalid one must not block the operator, which
 // is responsible for replacing it.
-func TestCertificatesShownToMembers(t *testing.T) {
+func TestOperatorClientCertificates(t *testing.T) {
 	now := time.Now()
-	authority, err := pki.NewAuthority("test", 1000*time.Hour, now)
+	ca, err := pki.NewCA("test", 1000*time.Hour, now)
 	if err != nil {
 		t.Fatal(err)
 	}
 	issue := func(lifetime time.Duration) pki.Pair {
-		p, err := pki.Issue(authority, pki.Request{CommonName: "x", Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, lifetime, now)
+		p, err := pki.Issue(ca, pki.Request{CommonName: "x", Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, lifetime, now)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -36,7 +36,7 @@ func TestCertificatesShownToMembers(t *testing.T) {
 		"a key of another":       {pki.Pair{CA: good.CA, Cert: good.Cert, Key: other.Key}, 1},
 		"an expired certificate": {issue(time.Hour), 1},
 	} {
-		facts := tlsFacts{trusted: authority.Cert, operator: good, ends: map[resources.End]pki.Published{resources.EndAdmin: {Pair: c.admin}}}
+		facts := tlsState{extraCAs: ca.Cert, operator: good, certs: map[resources.CertRole]pki.Published{resources.RoleAdmin: {Pair: c.admin}}}
 		config, err := facts.clientConfig(now.Add(2 * time.Hour))
 		if err != nil || len(config.Certificates) != c.want {
 			t.Errorf("%s: got %+v, %v, want %d certificates", name, config, err, c.want)

@@ -9,8 +9,8 @@ import (
 // architectures returns the node architectures that the StatefulSet allows, or that the previous one allowed
 // if none exists. An empty result means any architecture.
 func (o *observation) architectures() []string {
-	if o.set != nil {
-		return resources.SetArchitectures(o.set.Annotations)
+	if o.statefulSet != nil {
+		return resources.ArchitecturesFromAnnotations(o.statefulSet.Annotations)
 	}
 	return o.cluster.Status.Architectures
 }
@@ -26,8 +26,8 @@ func (r *Reconciler) nextArchitectures(o *observation) []string {
 	}
 	// Volumes of a previous cluster may be bound to nodes of any architecture. The flag lists the
 	// architectures of the operator's default server image.
-	made := o.set == nil && o.image() == ""
-	if len(r.Architectures) > 0 && (made || o.cluster.Spec.Image == "" && o.getsImage(resources.Image(&o.cluster.Spec, r.defaultImage(o)))) {
+	isNew := o.statefulSet == nil && o.image() == ""
+	if len(r.Architectures) > 0 && (isNew || o.cluster.Spec.Image == "" && o.switchesToImage(resources.Image(&o.cluster.Spec, r.defaultImage(o)))) {
 		return r.Architectures
 	}
 	return o.architectures()
@@ -37,17 +37,17 @@ func (r *Reconciler) nextArchitectures(o *observation) []string {
 // restore may provision the first member's volume before the StatefulSet exists, and it must do so on a node
 // that the member can run on.
 func (r *Reconciler) reportedArchitectures(o *observation) []string {
-	if o.set == nil {
+	if o.statefulSet == nil {
 		return r.nextArchitectures(o)
 	}
 	return o.architectures()
 }
 
 // switchesToImage reports whether the StatefulSet is about to change from a different image to image.
-func (o *observation) getsImage(image string) bool {
-	if o.set == nil || o.keepsImage() {
+func (o *observation) switchesToImage(image string) bool {
+	if o.statefulSet == nil || o.keepsImage() {
 		return false // the pods of the previous StatefulSet may still be running
 	}
-	_, was, noted := strings.Cut(o.set.Annotations[annotationImage], " ")
-	return noted && was != image
+	_, previous, recorded := strings.Cut(o.statefulSet.Annotations[annotationImage], " ")
+	return recorded && previous != image
 }

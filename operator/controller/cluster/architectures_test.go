@@ -17,8 +17,8 @@ func TestArchitecturesOfMembers(t *testing.T) {
 	both, own := []string{"amd64", "arm64"}, []string{runtime.GOARCH}
 	set := func(image string, architectures ...string) *appsv1.StatefulSet {
 		c := &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Name: "x"}}
-		s := resources.For(c, image, v1alpha1.EffectiveTuning{}).WithArchitectures(architectures).StatefulSet(1)
-		s.Annotations = withNote(s.Annotations, "1 "+image)
+		s := resources.NewBuilder(c, image, v1alpha1.EffectiveTuning{}).WithArchitectures(architectures).StatefulSet(1)
+		s.Annotations = setImageAnnotation(s.Annotations, "1 "+image)
 		return s
 	}
 	for _, c := range []struct {
@@ -49,7 +49,7 @@ func TestArchitecturesOfMembers(t *testing.T) {
 		{name: "another image, told", set: set("registry.test/metastore:0"), served: true, told: both, want: both},
 		{name: "another image of the user's, told", set: set("registry.test/metastore:0"), served: true, told: both, own: true},
 	} {
-		o := &observation{set: c.set, cluster: &v1alpha1.MetaStoreCluster{Status: c.status}}
+		o := &observation{statefulSet: c.set, cluster: &v1alpha1.MetaStoreCluster{Status: c.status}}
 		o.world.Bootstrapped = c.served
 		r := &Reconciler{ServerImage: image, Architectures: c.told}
 		o.cluster.Spec.Version = "1"

@@ -19,8 +19,8 @@ import (
 const (
 	// passwordKey is the key of the root password in both the user's Secret and the operator's Secret.
 	// nextPasswordKey is the key of the password that root is about to get.
-	passwordKey = corev1.BasicAuthPasswordKey
-	nextKey     = "next"
+	passwordKey     = corev1.BasicAuthPasswordKey
+	nextPasswordKey = "next"
 )
 
 // authState is the observed state of the root password.
@@ -28,18 +28,18 @@ const (
 // The operator keeps a copy of the password that the members currently accept, because it is still needed
 // after the user's Secret changes. A new password is stored next to that copy before it is set on the
 // members. The operator therefore always has a valid password, even if it restarts during a rotation.
-type authFacts struct {
-	complaints
+type authState struct {
+	firstProblem
 	// desired is the password in the user's Secret, or empty if there is none.
-	wanted string
+	desired string
 	// operatorSecret holds the operator's copy. It is nil if the Secret does not exist or is not needed.
-	kept *corev1.Secret
+	operatorSecret *corev1.Secret
 	// nameConflict is true if a Secret that the operator does not own has the name of operatorSecret.
-	broken bool
+	nameConflict bool
 }
 
-func (a *authFacts) known() string { return textOf(a.kept, passwordKey) }
-func (a *authFacts) next() string  { return textOf(a.kept, nextKey) }
+func (a *authState) storedPassword() string { return secretValue(a.operatorSecret, passwordKey) }
+func (a *authState) nextPassword() string   { return secretValue(a.operatorSecret, nextPasswordKey) }
 
 // observeAuth reads the password Secrets. It makes no API calls for a cluster that never had authentication.
 func (r *Reconciler) observeAuth(ctx context.Context, o *observation) error {
@@ -47,27 +47,27 @@ func (r *Reconciler) observeAuth(ctx context.Context, o *observation) error {
 	if c.Spec.Auth == nil && c.Status.Auth == nil {
 		return nil
 	}
-	var used string
+	var actualName string
 	var err error
-	if a.kept, used, err = r.ownSecret(ctx, o, resources.CredentialsName(c.Name), &a.complaints); err != nil {
+	if a.operatorSecret, actualName, err = r.managedSecret(ctx, o, resources.CredentialsName(c.Name), &a.firstProblem); err != nil {
 		return err
 	}
-	a.broken = used == ""
+	a.nameConflict = actualName == ""
 	if c.Spec.Auth == nil {
 		return nil
 	}
 	const field = "spec.auth.rootCredentialsSecretRef"
-	s, err := r.userSecret(ctx, o, &c.Spec.Auth.RootCredentialsSecretRef, field, &a.complaints)
+	s, err := r.userSecret(ctx, o, &c.Spec.Auth.RootCredentialsSecretRef, field, &a.firstProblem)
 	if s == nil || err != nil {
 		return err
 	}
-	switch user := textOf(s, corev1.BasicAuthUsernameKey); {
+	switch user := secretValue(s, corev1.BasicAuthUsernameKey); {
 	case user != "" && user != "root":
-		a.complain("Secret %s in %s has the username %q; the username must be root or omitted", s.Name, field, user)
-	case textOf(s, passwordKey) == "":
-		a.complain("Secret %s in %s has no password; add one under the key password", s.Name, field)
+		a.reportProblem("Secret %s in %s has the username %q; the username must be root or omitted", s.Name, field, user)
+	case secretValue(s, passwordKey) == "":
+		a.reportProblem("Secret %s in %s has no password; add one under the key password", s.Name, field)
 	default:
-		a.wanted = textOf(s, passwordKey)
+		a.desired = secretValue(s, passwordKey)
 	}
 	return nil
 }
@@ -80,9 +80,9 @@ func (o *observation) credentials() (member.Credentials, error) {
 		return member.Credentials{}, fmt.Errorf("load the certificates for connecting to members: %w", err)
 	}
 	out := member.Credentials{TLS: config, Cluster: fmt.Sprintf("%s/%s/%s", o.cluster.Namespace, o.cluster.Name, o.cluster.UID)}
-	for _, password := range []string{o.auth.wanted, o.auth.next(), o.auth.known()} {
-		if password != "" && !slices.Contains(out.Root, password) {
-			out.Root = append(out.Root, password)
+	for _, password := range []string{o.auth.desired, o.auth.nextPassword(), o.auth.storedPassword()} {
+		if password != "" && !slices.Contains(out.RootPasswords, password) {
+			out.RootPasswords = append(out.RootPasswords, password)
 		}
 	}
 	return out, nil
@@ -90,58 +90,58 @@ func (o *observation) credentials() (member.Credentials, error) {
 
 // syncStoredPassword queues an update of the operator's Secret if one is needed. It must be called after the
 // members have revealed which password they accept.
-func (r *Reconciler) keepPassword(o *observation) {
+func (r *Reconciler) syncStoredPassword(o *observation) {
 	a, members := &o.auth, o.view.Auth
-	if a.broken {
+	if a.nameConflict {
 		return
 	}
-	known, next := a.known(), a.next()
-	switch wanted := a.wanted; {
+	stored, next := a.storedPassword(), a.nextPassword()
+	switch desired := a.desired; {
 	case o.cluster.Spec.Auth == nil:
 		if members.Known && !members.Enabled {
-			known, next = "", ""
+			stored, next = "", ""
 		}
-	case wanted == "":
-	case members.Password == wanted, members.Known && !members.Enabled, known == "":
-		known, next = wanted, ""
+	case desired == "":
+	case members.Password == desired, members.Known && !members.Enabled, stored == "":
+		stored, next = desired, ""
 	case members.Password != "":
-		known, next = members.Password, wanted
+		stored, next = members.Password, desired
 	}
-	if known == a.known() && next == a.next() {
+	if stored == a.storedPassword() && next == a.nextPassword() {
 		return
 	}
 	data := map[string][]byte{}
-	for key, text := range map[string]string{passwordKey: known, nextKey: next} {
+	for key, text := range map[string]string{passwordKey: stored, nextPasswordKey: next} {
 		if text != "" {
 			data[key] = []byte(text)
 		}
 	}
-	o.wantSecret(r.builder(o).Secret(resources.CredentialsName(o.cluster.Name), corev1.SecretTypeOpaque, data, versionOf(a.kept)))
+	o.queueSecret(r.builder(o).Secret(resources.CredentialsName(o.cluster.Name), corev1.SecretTypeOpaque, data, secretVersion(a.operatorSecret)))
 }
 
 // planAuth converts the observed authentication state to the planner's input.
 func (o *observation) planAuth() plan.Auth {
 	a, members := &o.auth, o.view.Auth
 	out := plan.Auth{
-		Wanted: o.cluster.Spec.Auth != nil, Ready: a.wanted != "" && !a.broken, EnabledByOperator: a.known() != "",
+		Desired: o.cluster.Spec.Auth != nil, PasswordAvailable: a.desired != "" && !a.nameConflict, EnabledByOperator: a.storedPassword() != "",
 		Known: members.Known, Enabled: members.Enabled,
-		Accepted: members.Password != "", Current: members.Password != "" && members.Password == a.wanted,
-		Reason: plan.ReasonCredentials, Trouble: a.trouble,
+		PasswordAccepted: members.Password != "", PasswordCurrent: members.Password != "" && members.Password == a.desired,
+		Reason: plan.ReasonCredentialsMissing, Problem: a.problem,
 	}
-	if members.Enabled && !out.Accepted {
-		out.Reason, out.Trouble = plan.ReasonRefused, o.refusal()
+	if members.Enabled && !out.PasswordAccepted {
+		out.Reason, out.Problem = plan.ReasonCredentialsRefused, o.authFailureMessage()
 	}
 	return out
 }
 
 // authFailureMessage explains why the members reject the operator's credentials and how to fix that.
-func (o *observation) refusal() string {
+func (o *observation) authFailureMessage() string {
 	if o.cluster.Spec.Auth == nil {
 		return "authentication is enabled, but the operator has no root password; set spec.auth.rootCredentialsSecretRef to a Secret that contains it"
 	}
 	name := o.cluster.Spec.Auth.RootCredentialsSecretRef.Name
-	if o.auth.wanted == "" {
-		return fmt.Sprintf("the members reject every password that the operator knows: %s", strings.TrimSuffix(o.auth.trouble, "."))
+	if o.auth.desired == "" {
+		return fmt.Sprintf("the members reject every password that the operator knows: %s", strings.TrimSuffix(o.auth.problem, "."))
 	}
 	return fmt.Sprintf("the members reject the root password in Secret %s; set the Secret to the current root password, which "+
 		"you can change there once the operator has logged in", name)
@@ -152,7 +152,7 @@ func (o *observation) authStatus() *v1alpha1.AuthStatus {
 	members, old := o.view.Auth, o.cluster.Status.Auth
 	switch {
 	case members.Known:
-		if o.cluster.Spec.Auth == nil && !members.Enabled && o.auth.known() == "" {
+		if o.cluster.Spec.Auth == nil && !members.Enabled && o.auth.storedPassword() == "" {
 			return nil
 		}
 		return &v1alpha1.AuthStatus{Enabled: members.Enabled}
@@ -170,15 +170,15 @@ func (o *observation) authReady() (c metav1.Condition, ok bool) {
 	switch {
 	case o.authStatus() == nil:
 		return metav1.Condition{}, false
-	case a.Trouble != "":
-		return kube.False(a.Reason, a.Trouble), true
+	case a.Problem != "":
+		return kube.False(a.Reason, a.Problem), true
 	case !a.Known:
-		return kube.Unknown(plan.ReasonUnreachable, "cannot determine whether authentication is enabled without quorum"), true
-	case a.Wanted != a.Enabled:
+		return kube.Unknown(plan.ReasonMembersUnreachable, "cannot determine whether authentication is enabled without quorum"), true
+	case a.Desired != a.Enabled:
 		return kube.False("AuthDiffers", fmt.Sprintf("authentication does not match the spec yet (enabled: %t)", a.Enabled)), true
-	case a.Wanted && !a.Current:
+	case a.Desired && !a.PasswordCurrent:
 		return kube.False("PasswordDiffers", "the root password does not match the Secret yet"), true
-	case !a.Wanted:
+	case !a.Desired:
 		return kube.False("AuthDiffers", "authentication is disabled; removing the stored root password"), true
 	}
 	return kube.True("UsersChecked", "authentication is enabled and the root password matches the Secret"), true

@@ -18,46 +18,46 @@ import (
 
 // selfSigned returns the certificate for a port, signed by the operator's own CA, or nil if the CA does not
 // exist yet. Each port has its own CA, so that a client certificate cannot be used to act as a peer.
-func (r *Reconciler) selfSigned(ctx context.Context, o *observation, e resources.End) (*pki.Pair, error) {
-	authority, err := r.ownAuthority(ctx, o, e)
-	if authority.Empty() || err != nil {
+func (r *Reconciler) selfSigned(ctx context.Context, o *observation, e resources.CertRole) (*pki.Pair, error) {
+	ca, err := r.ensureCA(ctx, o, e)
+	if ca.Empty() || err != nil {
 		return nil, err // the CA is stored first
 	}
-	now := o.tls.ends[e]
+	existing := o.tls.certs[e]
 	names := r.serverNames(o, e)
-	commonName, usage := o.issuedFor(e)
-	if pki.SignedBy(now.Cert, authority.Cert) && !pki.Due(now.Cert, o.now, names...) && now.Matches() && pki.GoodFor(now.Cert, usage) {
-		return &pki.Pair{CA: authority.Cert, Cert: now.Cert, Key: now.Key}, nil
+	commonName, usage := o.subjectAndUsages(e)
+	if pki.SignedBy(existing.Cert, ca.Cert) && !pki.NeedsRenewal(existing.Cert, o.now, names...) && existing.KeyMatches() && pki.HasUsages(existing.Cert, usage) {
+		return &pki.Pair{CA: ca.Cert, Cert: existing.Cert, Key: existing.Key}, nil
 	}
-	made, err := pki.Issue(authority, pki.Request{
+	issued, err := pki.Issue(ca, pki.Request{
 		CommonName: commonName, Names: names, Usages: usage,
 	}, r.Certificates.Certificate, o.now)
 	if err != nil {
 		return nil, fmt.Errorf("issue the %s certificate: %w", e, err)
 	}
-	return &made, nil
+	return &issued, nil
 }
 
 // ensureCA returns the operator's CA for a port, and queues a new CA if it is missing or about to expire. The
 // result is empty until the CA is stored, because a CA that could still be lost must not sign anything.
-func (r *Reconciler) ownAuthority(ctx context.Context, o *observation, e resources.End) (pki.Pair, error) {
+func (r *Reconciler) ensureCA(ctx context.Context, o *observation, e resources.CertRole) (pki.Pair, error) {
 	t := &o.tls
-	if t.authority == nil {
-		var used string
+	if t.caSecret == nil {
+		var actualName string
 		var err error
-		if t.authority, used, err = r.ownSecret(ctx, o, resources.AuthorityName(o.cluster.Name), &t.complaints); used == "" || err != nil {
+		if t.caSecret, actualName, err = r.managedSecret(ctx, o, resources.CASecretName(o.cluster.Name), &t.firstProblem); actualName == "" || err != nil {
 			return pki.Pair{}, err
 		}
 	}
 	var data map[string][]byte
-	if t.authority != nil {
-		data = t.authority.Data
+	if t.caSecret != nil {
+		data = t.caSecret.Data
 	}
-	old := pki.Pair{Cert: data[e.AuthorityKey()], Key: data[string(e)+"-ca.key"]}
-	if !old.Empty() && !pki.Due(old.Cert, o.now) && old.Matches() {
+	old := pki.Pair{Cert: data[e.CACertKey()], Key: data[string(e)+"-ca.key"]}
+	if !old.Empty() && !pki.NeedsRenewal(old.Cert, o.now) && old.KeyMatches() {
 		return old, nil
 	}
-	made, err := pki.NewAuthority(fmt.Sprintf("%s %s authority", o.cluster.Name, e), r.Certificates.Authority, o.now)
+	generated, err := pki.NewCA(fmt.Sprintf("%s %s authority", o.cluster.Name, e), r.Certificates.CA, o.now)
 	if err != nil {
 		return pki.Pair{}, fmt.Errorf("generate the %s CA: %w", e, err)
 	}
@@ -65,8 +65,8 @@ func (r *Reconciler) ownAuthority(ctx context.Context, o *observation, e resourc
 	if next == nil {
 		next = map[string][]byte{}
 	}
-	next[e.AuthorityKey()], next[string(e)+"-ca.key"] = made.Cert, made.Key
-	o.wantSecret(r.builder(o).Secret(resources.AuthorityName(o.cluster.Name), corev1.SecretTypeOpaque, next, versionOf(t.authority)))
+	next[e.CACertKey()], next[string(e)+"-ca.key"] = generated.Cert, generated.Key
+	o.queueSecret(r.builder(o).Secret(resources.CASecretName(o.cluster.Name), corev1.SecretTypeOpaque, next, secretVersion(t.caSecret)))
 	return pki.Pair{}, nil
 }
 
@@ -76,8 +76,8 @@ func (r *Reconciler) ownAuthority(ctx context.Context, o *observation, e resourc
 //
 // This is not a planner step, because an operator with an older RBAC role may be forbidden to change the
 // owners of a Secret, and that must not block anything.
-func (r *Reconciler) retainAuthority(ctx context.Context, o *observation) {
-	s := o.tls.authority
+func (r *Reconciler) retainCA(ctx context.Context, o *observation) {
+	s := o.tls.caSecret
 	if s == nil || o.world.Deleting || o.world.Leftover != "" {
 		return
 	}
@@ -88,9 +88,9 @@ func (r *Reconciler) retainAuthority(ctx context.Context, o *observation) {
 		}
 	}
 	add(*metav1.NewControllerRef(o.cluster, v1alpha1.GroupVersion.WithKind(v1alpha1.KindMetaStoreCluster)))
-	for _, claim := range o.sortedClaims() {
-		if claim.DeletionTimestamp == nil {
-			add(metav1.OwnerReference{APIVersion: "v1", Kind: "PersistentVolumeClaim", Name: claim.Name, UID: claim.UID})
+	for _, pvc := range o.sortedPVCs() {
+		if pvc.DeletionTimestamp == nil {
+			add(metav1.OwnerReference{APIVersion: "v1", Kind: "PersistentVolumeClaim", Name: pvc.Name, UID: pvc.UID})
 		}
 	}
 	if len(owners) == len(s.OwnerReferences) {
@@ -98,7 +98,7 @@ func (r *Reconciler) retainAuthority(ctx context.Context, o *observation) {
 	}
 	// The patch replaces the whole list, so it must fail if the object has changed since it was read.
 	err := kube.PatchObserved(ctx, r.Client, s, map[string]any{"metadata": map[string]any{"ownerReferences": owners, "resourceVersion": s.ResourceVersion}})
-	if err != nil && !kube.IsOutdated(err) {
+	if err != nil && !kube.IsStale(err) {
 		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, "CANotRetained", "RetainCA",
 			"Secret %s may be deleted before the PVCs, because its owners cannot be set: %v", s.Name, err)
 	}
@@ -107,24 +107,24 @@ func (r *Reconciler) retainAuthority(ctx context.Context, o *observation) {
 // selfSignedClientPair returns the client certificate, signed by the operator's own CA, together with the CA
 // bundle that verifies the members. existing is the previous certificate. It is reissued only after the
 // members' certificates, when all members trust the new CA.
-func (r *Reconciler) clientPair(o *observation, have pki.Pair) (pki.Pair, error) {
-	members := o.tls.ends[resources.EndClient]
-	if members.Empty() || o.tls.authority == nil {
-		return have, nil
+func (r *Reconciler) selfSignedClientPair(o *observation, existing pki.Pair) (pki.Pair, error) {
+	members := o.tls.certs[resources.RoleClient]
+	if members.Empty() || o.tls.caSecret == nil {
+		return existing, nil
 	}
-	authority := pki.Pair{Cert: o.tls.authority.Data[resources.EndClient.AuthorityKey()], Key: o.tls.authority.Data["client-ca.key"]}
-	next := have
+	ca := pki.Pair{Cert: o.tls.caSecret.Data[resources.RoleClient.CACertKey()], Key: o.tls.caSecret.Data["client-ca.key"]}
+	next := existing
 	next.CA = members.CA
-	stale := !pki.SignedBy(have.Cert, authority.Cert) || pki.Due(have.Cert, o.now) || !have.Matches()
-	if !stale || !pki.SignedBy(members.Cert, authority.Cert) {
+	stale := !pki.SignedBy(existing.Cert, ca.Cert) || pki.NeedsRenewal(existing.Cert, o.now) || !existing.KeyMatches()
+	if !stale || !pki.SignedBy(members.Cert, ca.Cert) {
 		return next, nil
 	}
-	made, err := pki.Issue(authority, pki.Request{
+	issued, err := pki.Issue(ca, pki.Request{
 		CommonName: resources.ClientCommonName(o.cluster.Name), Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}, r.Certificates.Certificate, o.now)
 	if err != nil {
-		return have, fmt.Errorf("issue the client certificate: %w", err)
+		return existing, fmt.Errorf("issue the client certificate: %w", err)
 	}
-	next.Cert, next.Key = made.Cert, made.Key
+	next.Cert, next.Key = issued.Cert, issued.Key
 	return next, nil
 }

@@ -50,7 +50,7 @@ func (r *Reconciler) observeBackups(ctx context.Context, o *observation) error {
 }
 
 // fillBackupState adds the deletion policy and the required backups to the planner's input.
-func (o *observation) backupFacts() {
+func (o *observation) fillBackupState() {
 	c, w := o.cluster, &o.world
 	w.HasFinalizer = controllerutil.ContainsFinalizer(c, v1alpha1.FinalizerBackup)
 	if !o.isOrphaned() {
@@ -58,10 +58,10 @@ func (o *observation) backupFacts() {
 		w.Spec.BackupThenDelete = c.Spec.DeletionPolicy == v1alpha1.DeletionBackup && c.Spec.DeletionBackup != nil
 	}
 	if w.Deleting && w.Spec.BackupThenDelete {
-		w.LastBackup = o.finalBackup()
+		w.FinalBackup = o.finalBackup()
 	}
-	if u := c.Spec.Update; u != nil && u.PreUpdateBackup != nil && o.imageChanges() {
-		w.UpdateBackup = o.findBackup(fmt.Sprintf("%s-pre-update-%.8s-%s", c.Name, c.UID, imageGeneration(o.set.Annotations)), purposeUpdate)
+	if u := c.Spec.Update; u != nil && u.PreUpdateBackup != nil && o.imageChanging() {
+		w.UpdateBackup = o.findBackup(fmt.Sprintf("%s-pre-update-%.8s-%s", c.Name, c.UID, imageGeneration(o.statefulSet.Annotations)), purposeUpdate)
 	}
 }
 
@@ -81,9 +81,9 @@ func (o *observation) finalBackup() *plan.Backup {
 	newest := o.findBackup(name, purposeDeletion)
 	for n := 2; n <= maxFinalBackups; n++ {
 		next := o.findBackup(fmt.Sprintf("%s-%d", name, n), purposeDeletion)
-		due := !newest.HasAll() && (n <= quickFinalBackups || !o.world.Now.Before(newest.CompletedAt.Add(finalBackupPause)))
-		if next.State != plan.BackupMissing || due {
-			newest, next.Last = next, n == maxFinalBackups
+		needsAnother := !newest.HasAllWrites() && (n <= quickFinalBackups || !o.world.Now.Before(newest.CompletedAt.Add(finalBackupPause)))
+		if next.State != plan.BackupMissing || needsAnother {
+			newest, next.LastAttempt = next, n == maxFinalBackups
 		}
 	}
 	return newest
@@ -91,17 +91,17 @@ func (o *observation) finalBackup() *plan.Backup {
 
 // checkBackups treats a complete backup as failed if its destination PVC was deleted.
 func (r *Reconciler) checkBackups(ctx context.Context, o *observation) error {
-	for _, made := range []*plan.Backup{o.world.LastBackup, o.world.UpdateBackup} {
-		if made == nil || made.State != plan.BackupComplete {
+	for _, required := range []*plan.Backup{o.world.FinalBackup, o.world.UpdateBackup} {
+		if required == nil || required.State != plan.BackupComplete {
 			continue
 		}
-		i := slices.IndexFunc(o.backups, func(b v1alpha1.MetaStoreBackup) bool { return b.Name == made.Name })
-		why, err := kube.LostArtifact(ctx, r.Live, &o.backups[i])
+		i := slices.IndexFunc(o.backups, func(b v1alpha1.MetaStoreBackup) bool { return b.Name == required.Name })
+		cause, err := kube.LostArtifact(ctx, r.Live, &o.backups[i])
 		if err != nil {
 			return err
 		}
-		if why != "" {
-			made.State, made.Why = plan.BackupFailed, why
+		if cause != "" {
+			required.State, required.Message = plan.BackupFailed, cause
 		}
 	}
 	return nil
@@ -109,13 +109,13 @@ func (r *Reconciler) checkBackups(ctx context.Context, o *observation) error {
 
 // fillNamespaceState checks whether the namespace is terminating, if the cluster or a PVC is waiting for a
 // backup.
-func (r *Reconciler) namespaceFacts(ctx context.Context, o *observation) (err error) {
+func (r *Reconciler) fillNamespaceState(ctx context.Context, o *observation) (err error) {
 	w := &o.world
-	waits := w.LastBackup != nil || w.Deleting && len(w.KeyspaceBackups.Deleting)+len(w.KeyspaceBackups.Live) > 0
+	waiting := w.FinalBackup != nil || w.Deleting && len(w.KeyspaceBackups.Deleting)+len(w.KeyspaceBackups.Live) > 0
 	for _, v := range w.Volumes {
-		waits = waits || v.HasFinalizer && v.Terminating
+		waiting = waiting || v.HasFinalizer && v.Terminating
 	}
-	if !waits {
+	if !waiting {
 		return nil
 	}
 	w.NamespaceDeleting, err = kube.NamespaceDeleting(ctx, r.Client, o.cluster)
@@ -132,17 +132,17 @@ func (o *observation) findBackup(name, purpose string) *plan.Backup {
 		}
 		all := b.Status.Conditions
 		if ready := meta.FindStatusCondition(all, v1alpha1.ConditionReady); ready != nil {
-			out.Why = ready.Message
+			out.Message = ready.Message
 		}
 		switch {
 		case b.DeletionTimestamp != nil:
-			out.State, out.Why = plan.BackupRunning, "it is being deleted and will be recreated"
+			out.State, out.Message = plan.BackupRunning, "it is being deleted and will be recreated"
 		case meta.IsStatusConditionTrue(all, v1alpha1.ConditionComplete):
 			out.State = plan.BackupComplete
 			if m := b.Status.Manifest; m != nil {
-				out.Lacks = max(0, o.revision()-m.Revision)
+				out.MissingRevisions = max(0, o.revision()-m.Revision)
 			}
-			out.LacksOthers = o.world.ListKnown && b.Annotations[annotationWritten] != o.view.Written()
+			out.MissesOtherWrites = o.world.MembershipKnown && b.Annotations[annotationWritten] != o.view.WriteFingerprint()
 			if at := b.Status.CompletedAt; at != nil {
 				out.CompletedAt = at.Time
 			}
@@ -162,7 +162,7 @@ const annotationWritten = "metastore.io/written"
 // revision returns the highest revision that clients may have seen, or the last known one if there is no
 // quorum.
 func (o *observation) revision() int64 {
-	if o.world.ListKnown {
+	if o.world.MembershipKnown {
 		return o.world.Revision
 	}
 	return max(o.world.Revision, o.cluster.Status.Revision)
@@ -170,7 +170,7 @@ func (o *observation) revision() int64 {
 
 // createBackup creates the backup that the planner requested. The backup has no owner, because it must
 // outlive the cluster.
-func (r *Reconciler) makeBackup(ctx context.Context, o *observation, name string) error {
+func (r *Reconciler) createBackup(ctx context.Context, o *observation, name string) error {
 	purpose, settings := purposeDeletion, o.cluster.Spec.DeletionBackup
 	if o.cluster.DeletionTimestamp == nil {
 		purpose, settings = purposeUpdate, o.cluster.Spec.Update.PreUpdateBackup
@@ -178,18 +178,18 @@ func (r *Reconciler) makeBackup(ctx context.Context, o *observation, name string
 	err := r.Client.Create(ctx, &v1alpha1.MetaStoreBackup{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: o.cluster.Namespace, Name: name,
-			Labels: map[string]string{v1alpha1.LabelPurpose: purpose}, Annotations: map[string]string{annotationWritten: o.view.Written()},
+			Labels: map[string]string{v1alpha1.LabelPurpose: purpose}, Annotations: map[string]string{annotationWritten: o.view.WriteFingerprint()},
 		},
 		Spec: v1alpha1.MetaStoreBackupSpec{ClusterRef: v1alpha1.ClusterRef{Name: o.cluster.Name}, BackupSettings: *settings.DeepCopy()},
 	}, client.FieldOwner(resources.FieldManager))
 	if apierrors.IsAlreadyExists(err) {
-		return fmt.Errorf("%w: %w", kube.ErrOutdated, err) // not in the cache yet, or created by someone else
+		return fmt.Errorf("%w: %w", kube.ErrStale, err) // not in the cache yet, or created by someone else
 	}
 	return err
 }
 
 // setClusterFinalizer adds or removes the finalizer that makes cluster deletion wait for the operator.
-func (r *Reconciler) holdDeletion(ctx context.Context, o *observation, hold bool) error {
+func (r *Reconciler) setClusterFinalizer(ctx context.Context, o *observation, hold bool) error {
 	updated := o.cluster.DeepCopy()
 	if hold {
 		controllerutil.AddFinalizer(updated, v1alpha1.FinalizerBackup)
@@ -225,13 +225,13 @@ func (o *observation) lastBackup() *v1alpha1.LastBackupStatus {
 func (o *observation) backupCurrent() (c metav1.Condition, ok bool) {
 	for i := range o.schedules {
 		s := &o.schedules[i]
-		current, judged, err := schedule.BackupCurrent(s, o.backups, o.now)
+		current, hasResult, err := schedule.BackupCurrent(s, o.backups, o.now)
 		switch {
 		case err != nil:
 			return kube.False("ScheduleInvalid", fmt.Sprintf("MetaStoreBackupSchedule %s is not creating backups: %v", s.Name, err)), true
-		case judged && current.Status != metav1.ConditionTrue:
+		case hasResult && current.Status != metav1.ConditionTrue:
 			return current, true
-		case judged:
+		case hasResult:
 			c, ok = current, true
 		}
 	}
@@ -240,7 +240,7 @@ func (o *observation) backupCurrent() (c metav1.Condition, ok bool) {
 
 // setBackupMetrics sets the gauges for the latest backup and initializes the backup counters.
 func (o *observation) setBackupMetrics(s *v1alpha1.MetaStoreClusterStatus) {
-	backup.BeginCounting(o.cluster.Namespace, o.cluster.Name)
+	backup.InitMetrics(o.cluster.Namespace, o.cluster.Name)
 	if last := s.LastBackup; last != nil {
 		lastBackupTime.WithLabelValues(o.cluster.Namespace, o.cluster.Name).Set(float64(last.CompletedAt.Unix()))
 		lastBackupBytes.WithLabelValues(o.cluster.Namespace, o.cluster.Name).Set(float64(last.StoredBytes))

@@ -27,11 +27,11 @@ func TestFinalBackupHasAllWrites(t *testing.T) {
 		many = append(many, made(fmt.Sprint("-", n), 8))
 	}
 	for _, c := range []struct {
-		name            string
-		known           bool
-		answered, noted int64
-		backups         []v1alpha1.MetaStoreBackup
-		want            string
+		name               string
+		known              bool
+		answered, recorded int64
+		backups            []v1alpha1.MetaStoreBackup
+		want               string
 	}{
 		{"none yet", true, 7, 7, nil, "x-final-1000  0"},
 		{"all writes", true, 7, 7, []v1alpha1.MetaStoreBackup{made("", 7)}, "x-final-1000 Complete 0"},
@@ -41,25 +41,25 @@ func TestFinalBackupHasAllWrites(t *testing.T) {
 		{"writes after the last of many", true, 12, 7, many, "x-final-1000-12 Complete 4, the last"},
 		{"only a member answers that is behind", false, 7, 8, []v1alpha1.MetaStoreBackup{made("", 7)}, "x-final-1000-2  0"},
 	} {
-		o := &observation{cluster: testCluster(), backups: c.backups, world: plan.World{ListKnown: c.known, Revision: c.answered}}
-		o.cluster.DeletionTimestamp, o.cluster.Status.Revision = &ends, c.noted
+		o := &observation{cluster: testCluster(), backups: c.backups, world: plan.State{MembershipKnown: c.known, Revision: c.answered}}
+		o.cluster.DeletionTimestamp, o.cluster.Status.Revision = &ends, c.recorded
 		b := o.finalBackup()
-		got := fmt.Sprintf("%s %s %d", b.Name, b.State, b.Lacks)
-		if b.Last {
+		got := fmt.Sprintf("%s %s %d", b.Name, b.State, b.MissingRevisions)
+		if b.LastAttempt {
 			got += ", the last"
 		}
 		if got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 		// The same with writes to another keyspace, where no backup ever has all writes.
-		o.view = member.View{Status: map[string]member.Status{"a": {Written: "a"}, "b": {Written: "b"}}}
-		if b := o.finalBackup(); c.known && b.State == plan.BackupComplete && b.HasAll() {
+		o.view = member.View{Status: map[string]member.Status{"a": {WriteFingerprint: "a"}, "b": {WriteFingerprint: "b"}}}
+		if b := o.finalBackup(); c.known && b.State == plan.BackupComplete && b.HasAllWrites() {
 			t.Errorf("%s: %s has all writes, but other keyspaces have changed", c.name, b.Name)
 		}
 		for i := range o.backups {
-			o.backups[i].Annotations = map[string]string{annotationWritten: o.view.Written()}
+			o.backups[i].Annotations = map[string]string{annotationWritten: o.view.WriteFingerprint()}
 		}
-		if got := o.finalBackup(); got.Name != b.Name || got.LacksOthers {
+		if got := o.finalBackup(); got.Name != b.Name || got.MissesOtherWrites {
 			t.Errorf("%s: %+v, but other keyspaces have not changed", c.name, got)
 		}
 	}

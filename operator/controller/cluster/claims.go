@@ -39,14 +39,14 @@ const MaxMembers = 7
 //
 // A PVC found by name is included only if a member's pod uses it or has used it. Until then, it may belong to
 // another application with the same name as the cluster.
-func MemberClaims(ctx context.Context, reader, live client.Reader, of client.ObjectKey, count int, pods map[int]*corev1.Pod) (map[int]*corev1.PersistentVolumeClaim, error) {
+func MemberPVCs(ctx context.Context, reader, live client.Reader, cluster client.ObjectKey, count int, pods map[int]*corev1.Pod) (map[int]*corev1.PersistentVolumeClaim, error) {
 	list := &corev1.PersistentVolumeClaimList{}
-	if err := reader.List(ctx, list, ofMembers(of)...); err != nil {
+	if err := reader.List(ctx, list, memberListOptions(cluster)...); err != nil {
 		return nil, fmt.Errorf("list PVCs: %w", err)
 	}
 	out := map[int]*corev1.PersistentVolumeClaim{}
 	for i := range list.Items {
-		if ordinal, ok := resources.Ordinal(resources.DataVolume+"-"+of.Name, list.Items[i].Name); ok {
+		if ordinal, ok := resources.Ordinal(resources.DataVolume+"-"+cluster.Name, list.Items[i].Name); ok {
 			out[ordinal] = &list.Items[i]
 		}
 	}
@@ -54,13 +54,13 @@ func MemberClaims(ctx context.Context, reader, live client.Reader, of client.Obj
 		if out[ordinal] != nil {
 			continue
 		}
-		claim := &corev1.PersistentVolumeClaim{}
-		err := live.Get(ctx, client.ObjectKey{Namespace: of.Namespace, Name: resources.ClaimName(of.Name, ordinal)}, claim)
+		pvc := &corev1.PersistentVolumeClaim{}
+		err := live.Get(ctx, client.ObjectKey{Namespace: cluster.Namespace, Name: resources.PVCName(cluster.Name, ordinal)}, pvc)
 		switch {
 		case client.IgnoreNotFound(err) != nil:
 			return nil, fmt.Errorf("get the PVC of ordinal %d: %w", ordinal, err)
-		case err == nil && (pods[ordinal] != nil || isNoted(claim)):
-			out[ordinal] = claim
+		case err == nil && (pods[ordinal] != nil || hasOperatorMetadata(pvc)):
+			out[ordinal] = pvc
 			count = MaxMembers // a user who pre-creates one PVC has to pre-create all of them
 		}
 	}
@@ -69,18 +69,18 @@ func MemberClaims(ctx context.Context, reader, live client.Reader, of client.Obj
 
 // hasOperatorMetadata reports whether a PVC has an annotation or finalizer that the operator adds only to
 // members' PVCs.
-func isNoted(claim *corev1.PersistentVolumeClaim) bool {
-	for name := range claim.Annotations {
+func hasOperatorMetadata(pvc *corev1.PersistentVolumeClaim) bool {
+	for name := range pvc.Annotations {
 		if strings.HasPrefix(name, v1alpha1.GroupVersion.Group+"/") {
 			return true
 		}
 	}
-	return isHeld(claim)
+	return hasBackupFinalizer(pvc)
 }
 
 // ownedBy reports whether the cluster is an owner of the PVC, so that both are deleted together.
-func ownedBy(claim *corev1.PersistentVolumeClaim, c *v1alpha1.MetaStoreCluster) bool {
-	return slices.ContainsFunc(claim.OwnerReferences, func(r metav1.OwnerReference) bool { return r.UID == c.UID })
+func ownedBy(pvc *corev1.PersistentVolumeClaim, c *v1alpha1.MetaStoreCluster) bool {
+	return slices.ContainsFunc(pvc.OwnerReferences, func(r metav1.OwnerReference) bool { return r.UID == c.UID })
 }
 
 // isOrphaned reports whether the cluster is being deleted with orphan propagation (kubectl delete
@@ -89,20 +89,20 @@ func ownedBy(claim *corev1.PersistentVolumeClaim, c *v1alpha1.MetaStoreCluster) 
 func (o *observation) isOrphaned() bool {
 	c := o.cluster
 	return c.DeletionTimestamp != nil &&
-		(slices.Contains(c.Finalizers, metav1.FinalizerOrphanDependents) || o.set != nil && metav1.GetControllerOf(o.set) == nil)
+		(slices.Contains(c.Finalizers, metav1.FinalizerOrphanDependents) || o.statefulSet != nil && metav1.GetControllerOf(o.statefulSet) == nil)
 }
 
 // missingLabels returns the selector labels that a member's PVC lacks. A pre-created PVC may have none, and
 // restores would not find it. Labels that have a different value are left unchanged.
-func missingLabels(c *v1alpha1.MetaStoreCluster, claim *corev1.PersistentVolumeClaim) map[string]string {
+func missingLabels(c *v1alpha1.MetaStoreCluster, pvc *corev1.PersistentVolumeClaim) map[string]string {
 	out := resources.SelectorLabels(c.Name)
-	maps.DeleteFunc(out, func(name, _ string) bool { _, ok := claim.Labels[name]; return ok })
+	maps.DeleteFunc(out, func(name, _ string) bool { _, ok := pvc.Labels[name]; return ok })
 	return out
 }
 
 // hasBackupFinalizer reports whether a PVC is protected from deletion until the cluster's final backup.
-func isHeld(claim *corev1.PersistentVolumeClaim) bool {
-	return slices.Contains(claim.Finalizers, v1alpha1.FinalizerBackup)
+func hasBackupFinalizer(pvc *corev1.PersistentVolumeClaim) bool {
+	return slices.Contains(pvc.Finalizers, v1alpha1.FinalizerBackup)
 }
 
 // finalizerPatch returns a patch that adds a finalizer to an object or removes it.
@@ -117,14 +117,14 @@ func finalizerPatch(o client.Object, finalizer string, on bool) map[string]any {
 
 // releasePVCs removes the backup finalizer from the PVCs of a cluster that no longer exists. The PVCs still
 // have it if someone removed the cluster's finalizer manually.
-func (r *Reconciler) releaseClaims(ctx context.Context, cluster client.ObjectKey) error {
-	claims, err := MemberClaims(ctx, r.Client, r.Live, cluster, MaxMembers, nil)
+func (r *Reconciler) releasePVCs(ctx context.Context, cluster client.ObjectKey) error {
+	pvcs, err := MemberPVCs(ctx, r.Client, r.Live, cluster, MaxMembers, nil)
 	if err != nil {
 		return err
 	}
-	for _, claim := range claims {
-		if isHeld(claim) {
-			if err := r.patchClaim(ctx, claim, finalizerPatch(claim, v1alpha1.FinalizerBackup, false)); err != nil {
+	for _, pvc := range pvcs {
+		if hasBackupFinalizer(pvc) {
+			if err := r.patchPVC(ctx, pvc, finalizerPatch(pvc, v1alpha1.FinalizerBackup, false)); err != nil {
 				return err
 			}
 		}
@@ -134,46 +134,46 @@ func (r *Reconciler) releaseClaims(ctx context.Context, cluster client.ObjectKey
 
 // ownerPatch returns a patch that adds the cluster to the owners of a PVC or removes it. Kubernetes garbage
 // collects an owned PVC with the cluster. The reference is not a controller reference.
-func ownerPatch(o *observation, claim *corev1.PersistentVolumeClaim, own bool) map[string]any {
-	refs := slices.DeleteFunc(slices.Clone(claim.OwnerReferences), func(r metav1.OwnerReference) bool { return r.UID == o.cluster.UID })
+func ownerPatch(o *observation, pvc *corev1.PersistentVolumeClaim, own bool) map[string]any {
+	refs := slices.DeleteFunc(slices.Clone(pvc.OwnerReferences), func(r metav1.OwnerReference) bool { return r.UID == o.cluster.UID })
 	if own {
 		refs = append(refs, metav1.OwnerReference{
 			APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreCluster, Name: o.cluster.Name, UID: o.cluster.UID,
 		})
 	}
 	// The patch replaces the whole list, so it must fail if the object has changed since it was read.
-	return map[string]any{"metadata": map[string]any{"ownerReferences": refs, "resourceVersion": claim.ResourceVersion}}
+	return map[string]any{"metadata": map[string]any{"ownerReferences": refs, "resourceVersion": pvc.ResourceVersion}}
 }
 
-func (r *Reconciler) changeClaim(ctx context.Context, o *observation, s plan.Step) error {
-	claim, ok := o.claims[s.Ordinal]
+func (r *Reconciler) executePVCStep(ctx context.Context, o *observation, s plan.Step) error {
+	pvc, ok := o.pvcs[s.Ordinal]
 	switch {
 	case !ok:
-		return kube.ErrOutdated
+		return kube.ErrStale
 	case s.Action == plan.GrowVolume:
-		return r.patchClaim(ctx, claim, sizePatch(s.Bytes))
+		return r.patchPVC(ctx, pvc, sizePatch(s.Bytes))
 	case s.Action == plan.OwnVolume || s.Action == plan.DisownVolume:
-		return r.patchClaim(ctx, claim, ownerPatch(o, claim, s.Action == plan.OwnVolume))
+		return r.patchPVC(ctx, pvc, ownerPatch(o, pvc, s.Action == plan.OwnVolume))
 	case s.Action == plan.KeepVolume:
-		return r.patchClaim(ctx, claim, map[string]any{"metadata": map[string]any{
-			"annotations": resources.KeepFromArgoCD(claim.Annotations), "labels": missingLabels(o.cluster, claim),
+		return r.patchPVC(ctx, pvc, map[string]any{"metadata": map[string]any{
+			"annotations": resources.MissingArgoCDAnnotations(pvc.Annotations), "labels": missingLabels(o.cluster, pvc),
 		}})
 	case s.Action == plan.HoldVolume || s.Action == plan.ReleaseVolume:
-		return r.patchClaim(ctx, claim, finalizerPatch(claim, v1alpha1.FinalizerBackup, s.Action == plan.HoldVolume))
+		return r.patchPVC(ctx, pvc, finalizerPatch(pvc, v1alpha1.FinalizerBackup, s.Action == plan.HoldVolume))
 	case s.Action == plan.GiveUpGrowth:
-		return r.patchClaim(ctx, claim, kube.AnnotationPatch(annotationGaveUp, claim.Spec.Resources.Requests.Storage().String()))
+		return r.patchPVC(ctx, pvc, kube.AnnotationPatch(annotationExpansionFailed, pvc.Spec.Resources.Requests.Storage().String()))
 	case s.Action == plan.RecordMember:
-		return r.patchClaim(ctx, claim, map[string]any{"metadata": map[string]any{"annotations": identity(o, s, claim)}})
+		return r.patchPVC(ctx, pvc, map[string]any{"metadata": map[string]any{"annotations": identityAnnotations(o, s, pvc)}})
 	case s.Action == plan.EndRecovery:
-		return r.patchClaim(ctx, claim, kube.AnnotationPatch(annotationRecovery, nil))
+		return r.patchPVC(ctx, pvc, kube.AnnotationPatch(annotationRecovery, nil))
 	case s.Action == plan.MarkSurvivor:
 		patch, err := o.survivorPatch(s)
 		if err != nil {
 			return err
 		}
-		return r.patchClaim(ctx, claim, patch)
+		return r.patchPVC(ctx, pvc, patch)
 	}
-	return kube.DeleteObserved(ctx, r.Client, claim)
+	return kube.DeleteObserved(ctx, r.Client, pvc)
 }
 
 // sizePatch returns a patch that sets the storage request of a PVC.
@@ -184,9 +184,9 @@ func sizePatch(bytes int64) map[string]any {
 }
 
 // identityAnnotations returns the annotations that record whose data a PVC holds.
-func identity(o *observation, s plan.Step, claim *corev1.PersistentVolumeClaim) map[string]any {
+func identityAnnotations(o *observation, s plan.Step, pvc *corev1.PersistentVolumeClaim) map[string]any {
 	var secure, token any // nil removes the annotation
-	if t := o.token(); t != "" {
+	if t := o.clusterToken(); t != "" {
 		token = t
 	}
 	if s.PeerTLS {
@@ -198,25 +198,25 @@ func identity(o *observation, s plan.Step, claim *corev1.PersistentVolumeClaim) 
 		annotationPeerTLS:         secure,
 		resources.AnnotationToken: token,
 	}
-	NoteRequests(annotations, o.requests())
-	o.copyKeyspaceRestores(annotations, claim)
+	RecordRequests(annotations, o.completedRequests())
+	o.copyKeyspaceRestores(annotations, pvc)
 	return annotations
 }
 
 // RecordedCluster returns the hexadecimal ID of the cluster whose data a PVC holds, or "" if none is
 // recorded.
-func RecordedCluster(claim *corev1.PersistentVolumeClaim) string {
-	return claim.Annotations[annotationCluster]
+func RecordedCluster(pvc *corev1.PersistentVolumeClaim) string {
+	return pvc.Annotations[annotationCluster]
 }
 
 // patchPVC patches the observed PVC, and fails if it has since been deleted or recreated.
-func (r *Reconciler) patchClaim(ctx context.Context, claim *corev1.PersistentVolumeClaim, patch map[string]any) error {
-	err := kube.PatchObserved(ctx, r.Client, claim, patch)
+func (r *Reconciler) patchPVC(ctx context.Context, pvc *corev1.PersistentVolumeClaim, patch map[string]any) error {
+	err := kube.PatchObserved(ctx, r.Client, pvc, patch)
 	switch {
 	case apierrors.IsNotFound(err):
-		return fmt.Errorf("patch PVC %s: %w", claim.Name, kube.ErrOutdated)
+		return fmt.Errorf("patch PVC %s: %w", pvc.Name, kube.ErrStale)
 	case err != nil:
-		return fmt.Errorf("patch PVC %s: %w", claim.Name, err)
+		return fmt.Errorf("patch PVC %s: %w", pvc.Name, err)
 	}
 	return nil
 }

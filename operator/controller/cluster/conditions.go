@@ -23,7 +23,7 @@ func (r *Reconciler) conditions(o *observation, d plan.Decision, actErr error) [
 		kube.SetCondition(&all, o.cluster, o.now, conditionType, c)
 	}
 	available, members, upToDate := o.available(), o.allMembersReady(), o.upToDate()
-	reason, message, stalled := o.stalledBy(d, actErr)
+	reason, message, stalled := o.stalledReason(d, actErr)
 	set(v1alpha1.ConditionAvailable, available)
 	set(v1alpha1.ConditionAllMembersReady, members)
 	set(v1alpha1.ConditionUpToDate, upToDate)
@@ -102,14 +102,14 @@ func (o *observation) ready(d plan.Decision, actErr error, available, members, u
 			return v
 		}
 	}
-	if o.misleading != "" {
-		return o.misled()
+	if o.clientServiceOwner != "" {
+		return o.misroutedCondition()
 	}
 	if d.Reason == plan.ReasonPaused {
 		return kube.True(d.Reason, d.Message)
 	}
-	if taken := o.takenNames(); taken != "" {
-		return kube.True(plan.ReasonNameTaken, taken)
+	if conflicts := o.nameConflictMessage(); conflicts != "" {
+		return kube.True(plan.ReasonNameTaken, conflicts)
 	}
 	return kube.True("AllMembersReady", members.Message)
 }
@@ -118,7 +118,7 @@ func (o *observation) ready(d plan.Decision, actErr error, available, members, u
 // pods are ready but the operator cannot reach them.
 func (o *observation) available() metav1.Condition {
 	switch {
-	case o.world.ListKnown:
+	case o.world.MembershipKnown:
 		return kube.True("QuorumServes", "a majority of the voters is responding")
 	case o.world.Spec.Hibernated && len(o.world.Pods) == 0:
 		return kube.False(plan.ReasonHibernated, "the cluster is hibernated")
@@ -134,7 +134,7 @@ func (o *observation) available() metav1.Condition {
 		}
 	}
 	if ready > 0 && ready > len(o.world.Pods)/2 {
-		return kube.Unknown(plan.ReasonUnreachable, fmt.Sprintf("%d pods are ready, but the operator cannot reach a quorum", ready))
+		return kube.Unknown(plan.ReasonMembersUnreachable, fmt.Sprintf("%d pods are ready, but the operator cannot reach a quorum", ready))
 	}
 	return kube.False(plan.ReasonQuorumLost, fmt.Sprintf("quorum is lost: %d pods are ready", ready))
 }
@@ -142,13 +142,13 @@ func (o *observation) available() metav1.Condition {
 func (o *observation) allMembersReady() metav1.Condition {
 	ready := 0
 	for _, m := range o.world.Members {
-		if !m.Learner && m.Answers && o.world.Pods[m.Ordinal].Ready {
+		if !m.Learner && m.Responsive && o.world.Pods[m.Ordinal].Ready {
 			ready++
 		}
 	}
 	message := fmt.Sprintf("%d of %d members are ready voters", ready, o.world.Spec.Replicas)
 	switch {
-	case !o.world.ListKnown:
+	case !o.world.MembershipKnown:
 		return kube.Unknown("MembersUnknown", "the membership is unknown")
 	case ready == o.world.Spec.Replicas && len(o.world.Members) == ready:
 		return kube.True("AllMembersReady", message)
@@ -182,10 +182,10 @@ func (o *observation) upToDate() metav1.Condition {
 }
 
 func (o *observation) configValid() metav1.Condition {
-	if o.invalid != nil {
-		return kube.False(plan.ReasonConfigInvalid, o.invalid.Error())
+	if o.specErr != nil {
+		return kube.False(plan.ReasonConfigInvalid, o.specErr.Error())
 	}
-	if lowered := tuning.Lowered(&o.grown.Spec); lowered != "" {
+	if lowered := tuning.QuotaCapMessage(&o.expanded.Spec); lowered != "" {
 		return kube.True(reasonQuotaLowered, lowered)
 	}
 	return kube.True("Valid", "the spec is valid")

@@ -23,29 +23,29 @@ type Connection struct {
 	ClientTLS v1alpha1.TLSMode
 	// CABundle holds the PEM-encoded CAs that verify the members' server certificates. It is empty without
 	// TLS.
-	Authorities []byte
+	CABundle []byte
 }
 
 // Connect returns the information needed to connect to the members of a cluster. It contacts no member and
 // changes nothing.
 func (r *Reconciler) Connect(ctx context.Context, c *v1alpha1.MetaStoreCluster) (*Connection, error) {
 	o := r.newObservation(r.Client, c)
-	o.grown = c
+	o.expanded = c
 	var err error
-	if o.set, err = fetchOwn(ctx, r, o, "StatefulSet", resources.SetName(c.Name), &appsv1.StatefulSet{}); err != nil {
+	if o.statefulSet, err = fetchManaged(ctx, r, o, "StatefulSet", resources.StatefulSetName(c.Name), &appsv1.StatefulSet{}); err != nil {
 		return nil, err
 	}
-	for _, look := range []func(context.Context, *observation) error{r.observePods, r.observeTLS, r.observeAuth} {
-		if err := look(ctx, o); err != nil {
+	for _, observeFn := range []func(context.Context, *observation) error{r.observePods, r.observeTLS, r.observeAuth} {
+		if err := observeFn(ctx, o); err != nil {
 			return nil, err
 		}
 	}
-	out := &Connection{Endpoints: o.lastVoters(), ClientTLS: o.commonClientTLS()}
+	out := &Connection{Endpoints: o.lastKnownVoterURLs(), ClientTLS: o.commonClientTLS()}
 	if out.Credentials, err = o.credentials(); err != nil {
 		return nil, err
 	}
 	if out.ClientTLS != v1alpha1.TLSDisabled {
-		out.Authorities = pki.Bundle(o.tls.trusted, o.tls.ends[resources.EndClient].CA)
+		out.CABundle = pki.Bundle(o.tls.extraCAs, o.tls.certs[resources.RoleClient].CA)
 	}
 	return out, nil
 }
@@ -53,7 +53,7 @@ func (r *Reconciler) Connect(ctx context.Context, c *v1alpha1.MetaStoreCluster) 
 // lastKnownVoterURLs returns the client URLs of the voters that were ready when the status was written, or of
 // all voters if none was. Ready voters are preferred because an isolated member still responds but cannot
 // serve requests.
-func (o *observation) lastVoters() []string {
+func (o *observation) lastKnownVoterURLs() []string {
 	var ready, all []string
 	for _, m := range o.cluster.Status.Members {
 		ordinal, ok := resources.Ordinal(o.cluster.Name, m.Name)

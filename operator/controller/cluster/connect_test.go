@@ -11,7 +11,7 @@ import (
 )
 
 // A member that is isolated from its peers is used only if no other member is left.
-func TestOnlyReadyVotersAreAsked(t *testing.T) {
+func TestConnectionPrefersReadyVoters(t *testing.T) {
 	c := testCluster()
 	o := &observation{cluster: c, pods: map[int]*corev1.Pod{0: {}, 1: {}, 2: {}}}
 	urls := func(ordinals ...int) (out []string) {
@@ -26,11 +26,11 @@ func TestOnlyReadyVotersAreAsked(t *testing.T) {
 	c.Status.Members = []v1alpha1.MemberStatus{
 		member(0, v1alpha1.RoleLeader, true), member(1, v1alpha1.RoleFollower, false), member(2, v1alpha1.RoleLearner, true),
 	}
-	if got := o.lastVoters(); !slices.Equal(got, urls(0)) {
+	if got := o.lastKnownVoterURLs(); !slices.Equal(got, urls(0)) {
 		t.Errorf("one voter is ready: %v", got)
 	}
 	c.Status.Members[0].Ready = false
-	if got := o.lastVoters(); !slices.Equal(got, urls(0, 1)) {
+	if got := o.lastKnownVoterURLs(); !slices.Equal(got, urls(0, 1)) {
 		t.Errorf("no voter is ready: %v", got)
 	}
 }

@@ -25,25 +25,25 @@ import (
 const nodeDownAfter = 30 * time.Second
 
 // kubeletSyncDelay is how long a kubelet may take to notice a pod that was scheduled to its node.
-const kubeletNotices = 10 * time.Second
+const kubeletSyncDelay = 10 * time.Second
 
 // staticBindTimeout is how long a PVC without a storage class may wait to be bound to a pre-provisioned
 // volume.
-const volumePatience = 10 * time.Second
+const staticBindTimeout = 10 * time.Second
 
 func ordinals[V any](m map[int]V) []int { return slices.Sorted(maps.Keys(m)) }
 
 // podState converts a pod to the planner's input.
-func podFacts(p *corev1.Pod) plan.Pod {
+func podState(p *corev1.Pod) plan.Pod {
 	f := plan.Pod{
 		Revision:       p.Labels["controller-revision-hash"],
 		CreatedAt:      p.CreationTimestamp.Time,
 		ReadyChangedAt: p.CreationTimestamp.Time,
-		Running:        running(p),
-		Waiting:        waiting(p),
+		Running:        serverRunning(p),
+		WaitingReason:  waitingReason(p),
 		Terminating:    p.DeletionTimestamp != nil,
-		Kept:           slices.Contains(p.Finalizers, finalizerGrowth),
-		Modes:          resources.Modes(p.Annotations),
+		Held:           slices.Contains(p.Finalizers, finalizerExpansion),
+		Modes:          resources.TLSModesFromAnnotations(p.Annotations),
 	}
 	if c := kube.PodCondition(p, corev1.PodReady); c != nil {
 		f.Ready = c.Status == corev1.ConditionTrue
@@ -51,18 +51,18 @@ func podFacts(p *corev1.Pod) plan.Pod {
 		f.WasReady = f.Ready || wasReady(p, c)
 	}
 	if c := kube.PodCondition(p, corev1.PodScheduled); c != nil {
-		f.Unscheduled = c.Status == corev1.ConditionFalse
+		f.Unschedulable = c.Status == corev1.ConditionFalse
 		f.ViolatesSpread = violatesSpread(c)
 	}
 	if p.DeletionTimestamp != nil {
 		// Kubernetes sets the timestamp to the end of the grace period.
 		f.TerminatingAt = p.DeletionTimestamp.Time
 	}
-	if s := serverStatus(p); s != nil && s.State.Running != nil {
+	if s := serverContainerStatus(p); s != nil && s.State.Running != nil {
 		f.StartedAt = s.State.Running.StartedAt.Time
 	} else if s != nil {
 		f.ExitCode = exitCode(s)
-		f.Refused = startProblem(p, s)
+		f.StartError = startProblem(p, s)
 	}
 	return f
 }
@@ -71,7 +71,7 @@ func podFacts(p *corev1.Pod) plan.Pod {
 // pod is scheduled, so a later transition time means that the pod has been ready in between.
 func wasReady(p *corev1.Pod, ready *corev1.PodCondition) bool {
 	scheduled := kube.PodCondition(p, corev1.PodScheduled)
-	return scheduled != nil && ready.LastTransitionTime.Sub(scheduled.LastTransitionTime.Time) > kubeletNotices
+	return scheduled != nil && ready.LastTransitionTime.Sub(scheduled.LastTransitionTime.Time) > kubeletSyncDelay
 }
 
 // startProblem explains what the user must fix before the kubelet can start the server, or returns "".
@@ -90,7 +90,7 @@ func startProblem(p *corev1.Pod, s *corev1.ContainerStatus) string {
 	return ""
 }
 
-func serverStatus(p *corev1.Pod) *corev1.ContainerStatus {
+func serverContainerStatus(p *corev1.Pod) *corev1.ContainerStatus {
 	for i := range p.Status.ContainerStatuses {
 		if p.Status.ContainerStatuses[i].Name == resources.Container {
 			return &p.Status.ContainerStatuses[i]
@@ -99,8 +99,8 @@ func serverStatus(p *corev1.Pod) *corev1.ContainerStatus {
 	return nil
 }
 
-func running(p *corev1.Pod) bool {
-	s := serverStatus(p)
+func serverRunning(p *corev1.Pod) bool {
+	s := serverContainerStatus(p)
 	return s != nil && s.State.Running != nil
 }
 
@@ -115,8 +115,8 @@ func exitCode(s *corev1.ContainerStatus) int {
 }
 
 // waitingReason returns the kubelet's or scheduler's reason why the server is not running.
-func waiting(p *corev1.Pod) string {
-	if s := serverStatus(p); s != nil {
+func waitingReason(p *corev1.Pod) string {
+	if s := serverContainerStatus(p); s != nil {
 		switch {
 		case s.State.Waiting != nil:
 			return s.State.Waiting.Reason
@@ -126,11 +126,11 @@ func waiting(p *corev1.Pod) string {
 		return ""
 	}
 	if c := kube.PodCondition(p, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
-		next := "add capacity, or change spec.resources or spec.podTemplate"
+		advice := "add capacity, or change spec.resources or spec.podTemplate"
 		if violatesSpread(c) {
-			next = "add a node or zone, delete the pod's PVC if its volume cannot move there, or change spec.requiredSpread or spec.podTemplate"
+			advice = "add a node or zone, delete the pod's PVC if its volume cannot move there, or change spec.requiredSpread or spec.podTemplate"
 		}
-		return fmt.Sprintf("the pod is unschedulable (%s); %s", strings.TrimSuffix(c.Message, "."), next)
+		return fmt.Sprintf("the pod is unschedulable (%s); %s", strings.TrimSuffix(c.Message, "."), advice)
 	}
 	return ""
 }
@@ -143,7 +143,7 @@ func violatesSpread(scheduled *corev1.PodCondition) bool {
 
 // fillNodeState checks the node of a pod that is unready or terminating. If the operator may not read Nodes
 // because it is namespace-scoped, the node is assumed to be up.
-func (r *Reconciler) nodeFacts(ctx context.Context, now time.Time, name string, f *plan.Pod) error {
+func (r *Reconciler) fillNodeState(ctx context.Context, now time.Time, name string, f *plan.Pod) error {
 	if name == "" || f.Ready && !f.Terminating {
 		return nil
 	}
@@ -168,7 +168,7 @@ func (r *Reconciler) nodeFacts(ctx context.Context, now time.Time, name string, 
 
 // volumeState converts a PVC to the planner's input. The storage class of a bound PVC is read only if the PVC
 // is too small or may need automatic expansion.
-func (r *Reconciler) volumeFacts(ctx context.Context, c *corev1.PersistentVolumeClaim, wantBytes int64, mayGrow bool) (plan.Volume, error) {
+func (r *Reconciler) volumeState(ctx context.Context, c *corev1.PersistentVolumeClaim, wantBytes int64, mayGrow bool) (plan.Volume, error) {
 	f := plan.Volume{
 		CreatedAt:    c.CreationTimestamp.Time,
 		RequestBytes: c.Spec.Resources.Requests.Storage().Value(),
@@ -187,7 +187,7 @@ func (r *Reconciler) volumeFacts(ctx context.Context, c *corev1.PersistentVolume
 		f.CapacityBytes = f.RequestBytes
 		f.Unbound = c.Status.Phase == corev1.ClaimPending && c.Spec.VolumeName == ""
 		if f.Unbound {
-			f.ClassMissing, err = r.classMissing(ctx, c)
+			f.StorageClassError, err = r.unboundPVCProblem(ctx, c)
 		}
 	case f.RequestBytes < wantBytes || mayGrow:
 		f.Expandable, err = r.expandable(ctx, c.Spec.StorageClassName)
@@ -197,18 +197,18 @@ func (r *Reconciler) volumeFacts(ctx context.Context, c *corev1.PersistentVolume
 
 // unboundPVCProblem returns a message if the storage class of a PVC does not exist, or if the PVC has no
 // class and there is no default class. Otherwise it returns "".
-func (r *Reconciler) classMissing(ctx context.Context, c *corev1.PersistentVolumeClaim) (string, error) {
+func (r *Reconciler) unboundPVCProblem(ctx context.Context, c *corev1.PersistentVolumeClaim) (string, error) {
 	class := c.Spec.StorageClassName
-	if class == nil && r.Now().Sub(c.CreationTimestamp.Time) > volumePatience {
+	if class == nil && r.Now().Sub(c.CreationTimestamp.Time) > staticBindTimeout {
 		return "no volume can be provisioned for PVC " + c.Name + ": it has no storage class and there is no default StorageClass; set " +
 			"spec.storage.storageClassName, or mark a StorageClass as the default", nil
 	}
-	return r.unknownClass(ctx, class)
+	return r.checkStorageClass(ctx, class)
 }
 
 // checkStorageClass returns a message if the storage class does not exist. It returns "" if the class exists
 // or none is specified.
-func (r *Reconciler) unknownClass(ctx context.Context, class *string) (string, error) {
+func (r *Reconciler) checkStorageClass(ctx context.Context, class *string) (string, error) {
 	if class == nil || *class == "" {
 		return "", nil
 	}
@@ -243,18 +243,18 @@ func (r *Reconciler) expandable(ctx context.Context, class *string) (bool, error
 
 // memberStates joins the member list with the PVCs and pods. Members cannot be matched by list position,
 // which is arbitrary, or by name, which is empty until a member has started.
-func (o *observation) memberFacts() []plan.Member {
+func (o *observation) memberStates() []plan.Member {
 	leader := o.leader()
-	committed := o.committed()
+	committed := o.commitIndex()
 	out := make([]plan.Member, 0, len(o.view.Members))
 	for _, m := range o.view.Members {
 		f := plan.Member{ID: plan.MemberID(m.ID), Learner: m.Learner, Started: m.Name != ""}
 		f.Ordinal, f.PeerTLS = o.ordinalByURL(m)
-		if recorded := o.ordinalByClaim(m); recorded >= 0 {
-			f.OtherURL, f.Ordinal = recorded != f.Ordinal, recorded
+		if recorded := o.ordinalByPVC(m); recorded >= 0 {
+			f.PeerURLMismatch, f.Ordinal = recorded != f.Ordinal, recorded
 		}
 		if s, ok := o.status(f.Ordinal); ok && s.ID == m.ID && s.ClusterID == o.view.ClusterID {
-			f.Answers = true
+			f.Responsive = true
 			f.Leader = m.ID == leader
 			f.Leaderless = s.Leader == 0
 			f.Lag = committed - min(committed, s.AppliedIndex)
@@ -267,9 +267,9 @@ func (o *observation) memberFacts() []plan.Member {
 
 // ordinalByPVC returns the ordinal whose PVC records m, or -1. The PVC is more reliable than the peer URL,
 // which can be edited manually or become stale when the volumes move to another namespace.
-func (o *observation) ordinalByClaim(m member.Member) int {
-	for _, ordinal := range ordinals(o.claims) {
-		a := o.claims[ordinal].Annotations
+func (o *observation) ordinalByPVC(m member.Member) int {
+	for _, ordinal := range ordinals(o.pvcs) {
+		a := o.pvcs[ordinal].Annotations
 		if a[annotationMember] == formatID(uint64(m.ID)) && a[annotationCluster] == formatID(o.view.ClusterID) {
 			return ordinal
 		}
@@ -307,7 +307,7 @@ func (o *observation) leader() member.ID {
 }
 
 // commitIndex returns the highest commit index that any member reports.
-func (o *observation) committed() uint64 {
+func (o *observation) commitIndex() uint64 {
 	var index uint64
 	for _, s := range o.view.Status {
 		index = max(index, s.RaftIndex)

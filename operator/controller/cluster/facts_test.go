@@ -20,7 +20,7 @@ func testCluster() *v1alpha1.MetaStoreCluster {
 	}
 }
 
-func TestPodFactsOfACrashLoop(t *testing.T) {
+func TestPodStateInCrashLoop(t *testing.T) {
 	since := metav1.NewTime(time.Unix(1000, 0))
 	ended := corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 3}}
 	pod := &corev1.Pod{Status: corev1.PodStatus{
@@ -34,16 +34,16 @@ func TestPodFactsOfACrashLoop(t *testing.T) {
 			},
 		},
 	}}
-	f := podFacts(pod)
-	if f.Running || f.Ready || f.ExitCode != 3 || f.Waiting != "CrashLoopBackOff" || !f.ReadyChangedAt.Equal(since.Time) {
+	f := podState(pod)
+	if f.Running || f.Ready || f.ExitCode != 3 || f.WaitingReason != "CrashLoopBackOff" || !f.ReadyChangedAt.Equal(since.Time) {
 		t.Errorf("waiting: %+v", f)
 	}
 	pod.Status.ContainerStatuses[1].State = corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}
-	if f := podFacts(pod); !f.Running || f.ExitCode != 0 {
+	if f := podState(pod); !f.Running || f.ExitCode != 0 {
 		t.Errorf("running again, an old end counts no more: %+v", f)
 	}
 	pod.Status.ContainerStatuses[1].State = ended
-	if f := podFacts(pod); f.ExitCode != 3 {
+	if f := podState(pod); f.ExitCode != 3 {
 		t.Errorf("just ended: %+v", f)
 	}
 }
@@ -56,27 +56,27 @@ func TestPodThatWasReady(t *testing.T) {
 			{Type: corev1.PodScheduled, Status: corev1.ConditionTrue, LastTransitionTime: scheduled},
 			{Type: corev1.PodReady, Status: corev1.ConditionFalse, LastTransitionTime: metav1.NewTime(scheduled.Add(after))},
 		}}}
-		if f := podFacts(pod); f.WasReady != want {
+		if f := podState(pod); f.WasReady != want {
 			t.Errorf("not ready since %s after it was scheduled: was ready %t", after, f.WasReady)
 		}
 	}
 }
 
-func TestTheSchedulerSaysWhyAPodWaits(t *testing.T) {
+func TestUnschedulablePodMessage(t *testing.T) {
 	pod := &corev1.Pod{Status: corev1.PodStatus{Conditions: []corev1.PodCondition{{
 		Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable,
 		Message: "0/3 nodes are available: 3 Insufficient memory.",
 	}}}}
-	if got := podFacts(pod).Waiting; !strings.HasPrefix(got, "the pod is unschedulable (0/3 nodes are available: 3 Insufficient memory); ") {
+	if got := podState(pod).WaitingReason; !strings.HasPrefix(got, "the pod is unschedulable (0/3 nodes are available: 3 Insufficient memory); ") {
 		t.Error(got)
 	}
 	pod.Status.Conditions[0].Message = "0/3 nodes are available: 1 node(s) didn't match pod topology spread constraints, 2 node(s) had volume node affinity conflict."
-	if got := podFacts(pod); !got.ViolatesSpread || !strings.Contains(got.Waiting, "spec.requiredSpread") {
+	if got := podState(pod); !got.ViolatesSpread || !strings.Contains(got.WaitingReason, "spec.requiredSpread") {
 		t.Errorf("%+v", got)
 	}
 }
 
-func TestMembersAreJoinedByPeerURL(t *testing.T) {
+func TestMembersAreMatchedByPeerURL(t *testing.T) {
 	o := &observation{cluster: testCluster()}
 	for _, c := range []struct {
 		url  string
@@ -98,23 +98,23 @@ func TestMembersAreJoinedByPeerURL(t *testing.T) {
 }
 
 // The PVC identifies a member even if the member has a different peer URL.
-func TestMembersAreJoinedByClaim(t *testing.T) {
-	o := &observation{cluster: testCluster(), view: member.View{ClusterID: 0xc1}, claims: map[int]*corev1.PersistentVolumeClaim{}}
+func TestMembersAreMatchedByPVC(t *testing.T) {
+	o := &observation{cluster: testCluster(), view: member.View{ClusterID: 0xc1}, pvcs: map[int]*corev1.PersistentVolumeClaim{}}
 	for ordinal, annotations := range []map[string]string{
 		{annotationCluster: "c2", annotationMember: "a"}, // of another cluster
 		{annotationCluster: "c1", annotationMember: "a"},
 		{annotationCluster: "c1"},
 	} {
-		o.claims[ordinal] = &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}}
+		o.pvcs[ordinal] = &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}}
 	}
 	o.view.Members = []member.Member{{ID: 0xa, PeerURLs: []string{"http://x-0.x-peers.other.svc:2380"}}, {ID: 0xb, PeerURLs: []string{"http://x-2.x-peers.ns.svc:2380"}}}
-	got := o.memberFacts()
-	if got[0].Ordinal != 1 || !got[0].OtherURL || got[1].Ordinal != 2 || got[1].OtherURL {
+	got := o.memberStates()
+	if got[0].Ordinal != 1 || !got[0].PeerURLMismatch || got[1].Ordinal != 2 || got[1].PeerURLMismatch {
 		t.Errorf("%+v", got)
 	}
 }
 
-func TestTheLeaderIsWhomTheHighestTermFollows(t *testing.T) {
+func TestLeaderIsTakenFromHighestTerm(t *testing.T) {
 	o := &observation{view: member.View{Status: map[string]member.Status{
 		"old": {RaftTerm: 3, Leader: 9}, "cut": {RaftTerm: 4}, "new": {RaftTerm: 4, Leader: 7},
 	}}}
@@ -132,14 +132,14 @@ func TestVersionsCompareByNumbers(t *testing.T) {
 }
 
 // EKS has no default storage class.
-func TestAClaimWithoutAClassSaysWhatToDo(t *testing.T) {
+func TestPVCWithoutStorageClassMessage(t *testing.T) {
 	now := time.Now()
 	r := &Reconciler{Now: func() time.Time { return now }}
 	for age, want := range map[time.Duration]string{time.Second: "", time.Minute: "set spec.storage.storageClassName"} {
-		claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "data-x-0", CreationTimestamp: metav1.NewTime(now.Add(-age))}}
-		claim.Status.Phase = corev1.ClaimPending
-		f, err := r.volumeFacts(t.Context(), claim, 1, false)
-		if err != nil || !f.Unbound || (f.ClassMissing == "") != (want == "") || !strings.Contains(f.ClassMissing, want) {
+		pvc := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "data-x-0", CreationTimestamp: metav1.NewTime(now.Add(-age))}}
+		pvc.Status.Phase = corev1.ClaimPending
+		f, err := r.volumeState(t.Context(), pvc, 1, false)
+		if err != nil || !f.Unbound || (f.StorageClassError == "") != (want == "") || !strings.Contains(f.StorageClassError, want) {
 			t.Errorf("after %s: %+v, %v", age, f, err)
 		}
 	}

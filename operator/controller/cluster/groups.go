@@ -24,63 +24,63 @@ const (
 	// loadWindow is how long the load on the Raft groups is measured before each decision.
 	loadWindow = 5 * time.Minute
 	// loadMaxAge is how long one measurement may be used for further keyspace moves.
-	loadLife = 30 * time.Minute
+	loadMaxAge = 30 * time.Minute
 	// moveTimeout is how long the operator waits for a keyspace move before it tries other keyspaces.
-	movePatience = 30 * time.Minute
+	moveTimeout = 30 * time.Minute
 
 	reasonLoadUnknown = "LoadUnknown"
 )
 
 // balancer is the in-memory state for balancing the load across one cluster's Raft groups. A restarted
 // operator starts a new measurement.
-type groupWork struct {
+type balancer struct {
 	cluster types.UID
 	// firstSample starts the current measurement window. It is nil if no measurement is running.
-	began *groups.Sample
+	firstSample *groups.Sample
 	// load is the latest measurement, updated with the keyspace moves since then. It is nil if there is
 	// nothing to decide.
 	load      *groups.Load
 	changedAt time.Time
 	// failedMoves holds the keyspaces that could not be moved. They are not retried until the cluster
 	// changes.
-	stays map[string]bool
+	failedMoves map[string]bool
 	// move is the keyspace move in progress since moveStartedAt, or nil. moveAccepted is true once the
 	// members have started it.
-	move      *groups.Decision
-	moveBegan time.Time
-	moves     bool
+	move          *groups.Decision
+	moveStartedAt time.Time
+	moveAccepted  bool
 }
 
 // balancers holds the balancer of each cluster whose Raft groups the operator manages. Each cluster is
 // reconciled by one goroutine at a time, which owns its balancer during the reconcile.
-type groupWorks struct {
-	mu  sync.Mutex
-	all map[types.NamespacedName]*groupWork
+type balancers struct {
+	mu        sync.Mutex
+	byCluster map[types.NamespacedName]*balancer
 }
 
-func (s *groupWorks) of(c *v1alpha1.MetaStoreCluster) *groupWork {
+func (s *balancers) get(c *v1alpha1.MetaStoreCluster) *balancer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := client.ObjectKeyFromObject(c)
-	if g := s.all[key]; g != nil && g.cluster == c.UID {
+	if g := s.byCluster[key]; g != nil && g.cluster == c.UID {
 		return g
 	}
-	if s.all == nil {
-		s.all = map[types.NamespacedName]*groupWork{}
+	if s.byCluster == nil {
+		s.byCluster = map[types.NamespacedName]*balancer{}
 	}
-	s.all[key] = &groupWork{cluster: c.UID}
-	return s.all[key]
+	s.byCluster[key] = &balancer{cluster: c.UID}
+	return s.byCluster[key]
 }
 
-func (s *groupWorks) forget(cluster types.NamespacedName) {
+func (s *balancers) forget(cluster types.NamespacedName) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.all, cluster)
+	delete(s.byCluster, cluster)
 }
 
 // maxGroups returns the maximum number of Raft groups for the cluster. If it is 1, the operator never queries
 // the groups.
-func mostGroups(c *v1alpha1.MetaStoreCluster) int {
+func maxGroups(c *v1alpha1.MetaStoreCluster) int {
 	if c.Spec.Keyspaces == nil {
 		return 1
 	}
@@ -89,25 +89,25 @@ func mostGroups(c *v1alpha1.MetaStoreCluster) int {
 
 // reconcileGroups adds a Raft group or moves a keyspace if that balances the load. These are not planner
 // steps: they are taken only when the planner has nothing left to do.
-func (r *Reconciler) changeGroups(ctx context.Context, o *observation, d plan.Decision) {
-	if mostGroups(o.cluster) <= 1 || o.world.Deleting {
-		r.groups.forget(client.ObjectKeyFromObject(o.cluster))
+func (r *Reconciler) reconcileGroups(ctx context.Context, o *observation, d plan.Decision) {
+	if maxGroups(o.cluster) <= 1 || o.world.Deleting {
+		r.balancers.forget(client.ObjectKeyFromObject(o.cluster))
 		return
 	}
 	o.groups = &v1alpha1.GroupsStatus{}
 	if old := o.cluster.Status.Groups; old != nil {
 		o.groups = old.DeepCopy()
 	}
-	g := r.groups.of(o.cluster)
-	w := groups.World{
-		Now: o.now, Most: mostGroups(o.cluster), Voters: o.voters(), RoomBytes: o.roomForKeyspaces(), ChangedAt: g.changedAt,
+	g := r.balancers.get(o.cluster)
+	w := groups.State{
+		Now: o.now, MaxGroups: maxGroups(o.cluster), Voters: o.voters(), FreeBytes: o.freeBytesForMove(), ChangedAt: g.changedAt,
 		MembersMissing: o.allMembersReady().Status != metav1.ConditionTrue,
 		Changing:       d.Reason != plan.ReasonSteady || len(d.Blocked) > 0 || o.upToDate().Status != metav1.ConditionTrue,
 	}
 	if w.MembersMissing || w.Changing {
-		*g = groupWork{cluster: g.cluster, changedAt: g.changedAt} // the load may be different afterwards
+		*g = balancer{cluster: g.cluster, changedAt: g.changedAt} // the load may be different afterwards
 	} else if err := r.measureGroups(ctx, o, g); err != nil {
-		o.sayOfGroups(reasonLoadUnknown, fmt.Sprintf("cannot measure the load on the members: %v", err))
+		o.setGroupsStatus(reasonLoadUnknown, fmt.Sprintf("cannot measure the load on the members: %v", err))
 		return
 	}
 	if g.move != nil {
@@ -116,12 +116,12 @@ func (r *Reconciler) changeGroups(ctx context.Context, o *observation, d plan.De
 	}
 	w.Load = g.load
 	next := groups.Next(w)
-	o.sayOfGroups(next.Reason, next.Message)
+	o.setGroupsStatus(next.Reason, next.Message)
 	switch next.Action {
 	case groups.AddGroup:
 		r.addGroup(ctx, o, g, next)
 	case groups.MoveKeyspace:
-		g.move, g.moveBegan = &next, o.now
+		g.move, g.moveStartedAt = &next, o.now
 		r.moveKeyspace(ctx, o, g)
 	case groups.Nothing:
 		if next.Reason != groups.ReasonSettling {
@@ -131,39 +131,39 @@ func (r *Reconciler) changeGroups(ctx context.Context, o *observation, d plan.De
 }
 
 // measureGroups starts a load measurement, or completes it once loadWindow has elapsed.
-func (r *Reconciler) measureGroups(ctx context.Context, o *observation, g *groupWork) error {
-	if g.load != nil && o.now.Before(g.load.At.Add(loadLife)) || g.move != nil {
+func (r *Reconciler) measureGroups(ctx context.Context, o *observation, g *balancer) error {
+	if g.load != nil && o.now.Before(g.load.At.Add(loadMaxAge)) || g.move != nil {
 		return nil
 	}
 	g.load = nil
-	if g.began != nil && o.now.Before(g.began.At.Add(loadWindow)) {
+	if g.firstSample != nil && o.now.Before(g.firstSample.At.Add(loadWindow)) {
 		return nil
 	}
 	endpoints := map[member.ID]string{}
 	for _, m := range o.world.Members {
 		endpoints[member.ID(m.ID)] = o.clientURL(m.Ordinal)
 	}
-	work, err := o.access.Work(ctx, endpoints)
+	work, err := o.access.Load(ctx, endpoints)
 	if err != nil {
 		return err
 	}
-	o.limitProcessors(work.Processors)
-	now := groups.Sample{At: o.now, Revision: o.view.Revision(), Work: work}
-	if g.began != nil {
-		g.load = groups.Measure(*g.began, now)
+	o.capCPUs(work.CPU)
+	now := groups.Sample{At: o.now, Revision: o.view.Revision(), Load: work}
+	if g.firstSample != nil {
+		g.load = groups.Measure(*g.firstSample, now)
 	}
 	if g.load != nil {
 		for i := range g.load.Keyspaces {
-			g.load.Keyspaces[i].Stays = g.stays[g.load.Keyspaces[i].Name]
+			g.load.Keyspaces[i].MoveFailed = g.failedMoves[g.load.Keyspaces[i].Name]
 		}
 	}
-	g.began, o.groups.Count = &now, int32(len(work.Groups))
+	g.firstSample, o.groups.Count = &now, int32(len(work.Groups))
 	return nil
 }
 
 // capCPUs caps each member's CPU count at the CPU limit of its container, because the Go runtime never
 // reports fewer than two CPUs.
-func (o *observation) limitProcessors(all map[member.ID]member.Processors) {
+func (o *observation) capCPUs(all map[member.ID]member.CPUUsage) {
 	if o.cluster.Spec.Resources == nil {
 		return
 	}
@@ -177,38 +177,38 @@ func (o *observation) limitProcessors(all map[member.ID]member.Processors) {
 
 // addGroup adds a Raft group. The group may exist even if the RPC fails, so after a failure nothing is
 // decided until the next measurement has counted the groups.
-func (r *Reconciler) addGroup(ctx context.Context, o *observation, g *groupWork, d groups.Decision) {
+func (r *Reconciler) addGroup(ctx context.Context, o *observation, g *balancer, d groups.Decision) {
 	id, err := o.access.AddGroup(ctx, o.voterEndpoints())
-	g.began = nil
+	g.firstSample = nil
 	if err != nil {
 		g.load = nil
-		r.failedGroups(ctx, o, d, err)
+		r.recordGroupFailure(ctx, o, d, err)
 		return
 	}
 	g.load.Groups = append(g.load.Groups, groups.Group{ID: id})
 	o.groups.Count = int32(len(g.load.Groups))
-	r.changedGroups(ctx, o, g, d, fmt.Sprintf("added Raft group %d because the leader of group %d was overloaded", id, d.From))
+	r.recordGroupChange(ctx, o, g, d, fmt.Sprintf("added Raft group %d because the leader of group %d was overloaded", id, d.From))
 }
 
 // moveKeyspace starts a keyspace move or polls its progress.
-func (r *Reconciler) moveKeyspace(ctx context.Context, o *observation, g *groupWork) {
+func (r *Reconciler) moveKeyspace(ctx context.Context, o *observation, g *balancer) {
 	d := *g.move
 	err := o.access.MoveKeyspace(ctx, o.voterEndpoints(), d.Keyspace, d.To)
-	begun := errors.Is(err, member.ErrMoveBegun)
-	if errors.Is(err, member.ErrMoving) && !(begun && g.moves) && o.now.Before(g.moveBegan.Add(movePatience)) {
-		g.moves = g.moves || begun
+	justStarted := errors.Is(err, member.ErrMoveStarted)
+	if errors.Is(err, member.ErrMoving) && !(justStarted && g.moveAccepted) && o.now.Before(g.moveStartedAt.Add(moveTimeout)) {
+		g.moveAccepted = g.moveAccepted || justStarted
 		return
 	}
-	if begun && g.moves {
+	if justStarted && g.moveAccepted {
 		err = errors.New("the members aborted the move; see the log of the leader of Raft group 1 for the cause")
 	}
-	g.began, g.move, g.moves = nil, nil, false
+	g.firstSample, g.move, g.moveAccepted = nil, nil, false
 	if err != nil { // try another keyspace after the next measurement
-		if g.stays == nil {
-			g.stays = map[string]bool{}
+		if g.failedMoves == nil {
+			g.failedMoves = map[string]bool{}
 		}
-		g.load, g.stays[d.Keyspace] = nil, true
-		r.failedGroups(ctx, o, d, err)
+		g.load, g.failedMoves[d.Keyspace] = nil, true
+		r.recordGroupFailure(ctx, o, d, err)
 		return
 	}
 	for i := range g.load.Keyspaces {
@@ -216,17 +216,17 @@ func (r *Reconciler) moveKeyspace(ctx context.Context, o *observation, g *groupW
 			k.Group = d.To
 		}
 	}
-	r.changedGroups(ctx, o, g, d, fmt.Sprintf("moved keyspace %s from Raft group %d to the less loaded group %d", d.Keyspace, d.From, d.To))
+	r.recordGroupChange(ctx, o, g, d, fmt.Sprintf("moved keyspace %s from Raft group %d to the less loaded group %d", d.Keyspace, d.From, d.To))
 }
 
-func (r *Reconciler) changedGroups(ctx context.Context, o *observation, g *groupWork, d groups.Decision, message string) {
+func (r *Reconciler) recordGroupChange(ctx context.Context, o *observation, g *balancer, d groups.Decision, message string) {
 	g.changedAt = o.now
 	o.groups.LastChange, o.groups.LastChangeTime = message, ptr.To(metav1.NewTime(o.now.Truncate(time.Second)))
 	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(d.Action), "reason", d.Reason, "message", message)
 	r.Events.Eventf(o.cluster, nil, corev1.EventTypeNormal, d.Reason, string(d.Action), "%s", message)
 }
 
-func (r *Reconciler) failedGroups(ctx context.Context, o *observation, d groups.Decision, err error) {
+func (r *Reconciler) recordGroupFailure(ctx context.Context, o *observation, d groups.Decision, err error) {
 	ctrl.LoggerFrom(ctx).Info("step failed", "step", string(d.Action), "reason", d.Reason, "error", err.Error())
 	r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s; this step failed: %v", d.Message, err)
 }
@@ -234,7 +234,7 @@ func (r *Reconciler) failedGroups(ctx context.Context, o *observation, d groups.
 // setGroupsStatus sets the reason and message in status.groups. The previous result is kept while the next
 // measurement runs. While the load is unknown, the first error is kept, because the text of later errors may
 // differ each time.
-func (o *observation) sayOfGroups(reason, message string) {
+func (o *observation) setGroupsStatus(reason, message string) {
 	if reason == groups.ReasonMeasuring && groups.IsResult(o.groups.Reason) || reason == reasonLoadUnknown && o.groups.Reason == reason {
 		return
 	}
@@ -243,18 +243,18 @@ func (o *observation) sayOfGroups(reason, message string) {
 
 // freeBytesForMove returns the maximum size of a keyspace that can be moved. Members store the keyspace twice
 // during the move, and 20% of each member's quota must remain free.
-func (o *observation) roomForKeyspaces() int64 {
-	var room int64
+func (o *observation) freeBytesForMove() int64 {
+	var minFree int64
 	for i, m := range o.world.Members {
 		free := m.QuotaBytes/5*4 - m.DBBytes
-		if i == 0 || free < room {
-			room = free
+		if i == 0 || free < minFree {
+			minFree = free
 		}
 	}
-	return room
+	return minFree
 }
 
 // groupChangePending reports whether another change to the Raft groups is expected soon.
-func (o *observation) groupsMove() bool {
+func (o *observation) groupChangePending() bool {
 	return o.groups != nil && groups.IsStep(o.groups.Reason)
 }

@@ -13,13 +13,13 @@ import (
 )
 
 // fakeMover returns scripted results for successive MoveKeyspace calls.
-type movers struct {
-	member.Access
+type fakeMover struct {
+	member.Client
 	answers []error
 	calls   int
 }
 
-func (m *movers) MoveKeyspace(context.Context, []string, string, uint32) error {
+func (m *fakeMover) MoveKeyspace(context.Context, []string, string, uint32) error {
 	m.calls++
 	return m.answers[min(m.calls, len(m.answers))-1]
 }
@@ -32,23 +32,23 @@ func TestMoveKeyspace(t *testing.T) {
 		moved   bool
 	}{
 		"at once":                        {[]error{nil}, 1, true},
-		"after a while":                  {[]error{member.ErrMoveBegun, member.ErrMoving, member.ErrMoving, nil}, 4, true},
-		"after the move of somebody":     {[]error{member.ErrMoving, member.ErrMoveBegun, member.ErrMoving, nil}, 4, true},
-		"without success":                {[]error{member.ErrMoveBegun, member.ErrMoving, member.ErrMoveBegun}, 3, false},
-		"without success, and an answer": {[]error{member.ErrMoveBegun, context.Canceled}, 2, false},
+		"after a while":                  {[]error{member.ErrMoveStarted, member.ErrMoving, member.ErrMoving, nil}, 4, true},
+		"after the move of somebody":     {[]error{member.ErrMoving, member.ErrMoveStarted, member.ErrMoving, nil}, 4, true},
+		"without success":                {[]error{member.ErrMoveStarted, member.ErrMoving, member.ErrMoveStarted}, 3, false},
+		"without success, and an answer": {[]error{member.ErrMoveStarted, context.Canceled}, 2, false},
 	} {
-		access, r := &movers{answers: c.answers}, &Reconciler{Events: events.NewFakeRecorder(9)}
+		access, r := &fakeMover{answers: c.answers}, &Reconciler{Events: events.NewFakeRecorder(9)}
 		began := time.Now()
-		g := &groupWork{
+		g := &balancer{
 			load: &groups.Load{Keyspaces: []groups.Keyspace{{Name: "a", Group: 1}}},
-			move: &groups.Decision{Action: groups.MoveKeyspace, Keyspace: "a", From: 1, To: 2}, moveBegan: began,
+			move: &groups.Decision{Action: groups.MoveKeyspace, Keyspace: "a", From: 1, To: 2}, moveStartedAt: began,
 		}
 		for pass := 0; g.move != nil && pass < 20; pass++ {
 			o := &observation{now: began.Add(time.Duration(pass) * time.Minute), cluster: testCluster(), access: access, groups: &v1alpha1.GroupsStatus{}}
 			r.moveKeyspace(t.Context(), o, g)
 		}
-		if access.calls != c.calls || g.stays["a"] == c.moved {
-			t.Errorf("%s: %d calls, and it stays: %t", name, access.calls, g.stays["a"])
+		if access.calls != c.calls || g.failedMoves["a"] == c.moved {
+			t.Errorf("%s: %d calls, and it stays: %t", name, access.calls, g.failedMoves["a"])
 		}
 	}
 }

@@ -23,36 +23,36 @@ import (
 
 const (
 	// expansionSilenceTimeout is how long a requested expansion may go without any report from the driver.
-	growthPatience = 10 * time.Minute
+	expansionSilenceTimeout = 10 * time.Minute
 	// finalizerExpansion holds a terminated pod during offline expansion.
-	finalizerGrowth = "metastore.io/volume-grows"
+	finalizerExpansion = "metastore.io/volume-grows"
 	// annotationExpansionFailed records on a PVC the requested size for which offline expansion timed out.
-	annotationGaveUp = "metastore.io/gave-up-growth"
+	annotationExpansionFailed = "metastore.io/gave-up-growth"
 )
 
 // fillExpansionState finds the pods that must be restarted for their volumes to be expanded. Offline
 // expansion may take minutes, so a member is stopped for it only if there are at least three voters, or if
 // the member cannot start anyway because its volume is full.
-func (o *observation) growthFacts(patience time.Duration) {
+func (o *observation) fillExpansionState(timeout time.Duration) {
 	w := &o.world
-	gaveUp := false
-	for _, claim := range o.claims {
-		gaveUp = gaveUp || gaveUpGrowth(claim)
+	anyFailed := false
+	for _, pvc := range o.pvcs {
+		anyFailed = anyFailed || offlineExpansionFailed(pvc)
 	}
-	othersServe := min(o.voters(), w.Spec.Replicas) > 2 && !w.Spec.OnDelete
-	for ordinal, claim := range o.claims {
+	toleratesDowntime := min(o.voters(), w.Spec.Replicas) > 2 && !w.Spec.OnDelete
+	for ordinal, pvc := range o.pvcs {
 		p, ok := w.Pods[ordinal]
 		v := w.Volumes[ordinal]
-		willBeReplaced := v.OtherClass && w.ClassMissing == ""
-		standsStill := p.Kept && p.Terminating && !p.NodeGone && !p.NodeDown // a pod on a lost node may still be using the volume
+		willBeReplaced := v.StorageClassDiffers && w.StorageClassError == ""
+		stoppedForExpansion := p.Held && p.Terminating && !p.NodeGone && !p.NodeDown // a pod on a lost node may still be using the volume
 		switch {
-		case ok && growsAtRestart(claim, p.CreatedAt, o.now, patience):
-			p.NeedsRestart = plan.ToGrow
-		case ok && !gaveUp && growsUnused(claim, standsStill) &&
-			!v.Terminating && (p.ExitCode == plan.ExitVolumeFull || !willBeReplaced && (standsStill || p.Ready && othersServe)):
-			p.NeedsRestart = plan.ToGrowUnused
+		case ok && needsRestartToResize(pvc, p.CreatedAt, o.now, timeout):
+			p.NeedsRestart = plan.RestartForFileSystemResize
+		case ok && !anyFailed && needsOfflineExpansion(pvc, stoppedForExpansion) &&
+			!v.Terminating && (p.ExitCode == plan.ExitVolumeFull || !willBeReplaced && (stoppedForExpansion || p.Ready && toleratesDowntime)):
+			p.NeedsRestart = plan.RestartForOfflineExpansion
 		}
-		v.Stuck = o.growthProblem(claim, p) != ""
+		v.ExpansionStuck = o.expansionProblem(pvc, p) != ""
 		w.Volumes[ordinal] = v
 		if ok {
 			w.Pods[ordinal] = p
@@ -62,19 +62,19 @@ func (o *observation) growthFacts(patience time.Duration) {
 
 // needsRestartToResize reports whether a file system resize is waiting for a new pod. It is true only for a
 // pod created before the volume was expanded, so that no pod is restarted twice.
-func growsAtRestart(c *corev1.PersistentVolumeClaim, podCreated, now time.Time, patience time.Duration) bool {
-	pending, failed := claimCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending), claimCondition(c, corev1.PersistentVolumeClaimNodeResizeError)
-	return pending != nil && podCreated.Before(pending.LastTransitionTime.Time) && now.Sub(pending.LastTransitionTime.Time) >= patience &&
-		(failed == nil || refusedInUse(failed)) // the kubelet retries after other errors
+func needsRestartToResize(c *corev1.PersistentVolumeClaim, podCreated, now time.Time, timeout time.Duration) bool {
+	pending, failed := pvcCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending), pvcCondition(c, corev1.PersistentVolumeClaimNodeResizeError)
+	return pending != nil && podCreated.Before(pending.LastTransitionTime.Time) && now.Sub(pending.LastTransitionTime.Time) >= timeout &&
+		(failed == nil || rejectedAsInUse(failed)) // the kubelet retries after other errors
 }
 
 // needsOfflineExpansion reports whether a volume can be expanded only while no pod uses it. While the member
 // is stopped for that, the driver's error may be missing from the PVC, because Kubernetes is retrying.
-func growsUnused(c *corev1.PersistentVolumeClaim, standsStill bool) bool {
-	failed := claimCondition(c, corev1.PersistentVolumeClaimControllerResizeError)
-	return claimCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending) == nil &&
+func needsOfflineExpansion(c *corev1.PersistentVolumeClaim, stoppedForExpansion bool) bool {
+	failed := pvcCondition(c, corev1.PersistentVolumeClaimControllerResizeError)
+	return pvcCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending) == nil &&
 		isTooSmall(c) &&
-		(standsStill || failed != nil && refusedInUse(failed))
+		(stoppedForExpansion || failed != nil && rejectedAsInUse(failed))
 }
 
 func isTooSmall(c *corev1.PersistentVolumeClaim) bool {
@@ -82,45 +82,45 @@ func isTooSmall(c *corev1.PersistentVolumeClaim) bool {
 }
 
 // offlineExpansionFailed reports whether offline expansion to the PVC's current request has timed out.
-func gaveUpGrowth(c *corev1.PersistentVolumeClaim) bool {
-	return isTooSmall(c) && c.Annotations[annotationGaveUp] == c.Spec.Resources.Requests.Storage().String()
+func offlineExpansionFailed(c *corev1.PersistentVolumeClaim) bool {
+	return isTooSmall(c) && c.Annotations[annotationExpansionFailed] == c.Spec.Resources.Requests.Storage().String()
 }
 
 // expansionProblem explains why a volume is not being expanded, or returns "" if nothing is wrong. Versions
 // of external-resizer before v1.13 do not record the driver's error on the PVC.
-func (o *observation) growthProblem(c *corev1.PersistentVolumeClaim, p plan.Pod) string {
+func (o *observation) expansionProblem(c *corev1.PersistentVolumeClaim, p plan.Pod) string {
 	const advice = "; if its driver does not support online expansion, set spec.hibernated until this message disappears, or " +
 		"migrate to another storage class (spec.storage.storageClassName)"
-	pending := claimCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending)
+	pending := pvcCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending)
 	if pending == nil && isTooSmall(c) {
-		failed := claimCondition(c, corev1.PersistentVolumeClaimControllerResizeError)
+		failed := pvcCondition(c, corev1.PersistentVolumeClaimControllerResizeError)
 		switch {
-		case p.NeedsRestart == plan.ToGrowUnused:
+		case p.NeedsRestart == plan.RestartForOfflineExpansion:
 			return ""
-		case failed == nil && o.now.Before(writtenAt(c, o.now).Add(growthPatience)):
+		case failed == nil && o.now.Before(lastAppliedAt(c, o.now).Add(expansionSilenceTimeout)):
 			return ""
 		case failed == nil:
 			return fmt.Sprintf("its capacity is still %s instead of %s", c.Status.Capacity.Storage(), c.Spec.Resources.Requests.Storage()) + advice
-		case refusedInUse(failed):
+		case rejectedAsInUse(failed):
 			return failed.Message + advice
 		}
 		return failed.Message
 	}
-	failed := claimCondition(c, corev1.PersistentVolumeClaimNodeResizeError)
-	if failed == nil || pending != nil && refusedInUse(failed) && p.CreatedAt.Before(pending.LastTransitionTime.Time) {
+	failed := pvcCondition(c, corev1.PersistentVolumeClaimNodeResizeError)
+	if failed == nil || pending != nil && rejectedAsInUse(failed) && p.CreatedAt.Before(pending.LastTransitionTime.Time) {
 		return "" // the pod will be restarted; see needsRestartToResize
 	}
 	return failed.Message
 }
 
 // setPodFinalizer adds or removes the finalizer that holds a pod during offline expansion.
-func (r *Reconciler) keepPod(ctx context.Context, pod *corev1.Pod, on bool) error {
+func (r *Reconciler) setPodFinalizer(ctx context.Context, pod *corev1.Pod, on bool) error {
 	if pod == nil {
-		return kube.ErrOutdated
+		return kube.ErrStale
 	}
-	err := kube.PatchObserved(ctx, r.Client, pod, finalizerPatch(pod, finalizerGrowth, on))
+	err := kube.PatchObserved(ctx, r.Client, pod, finalizerPatch(pod, finalizerExpansion, on))
 	if apierrors.IsNotFound(err) {
-		return fmt.Errorf("patch pod %s: %w", pod.Name, kube.ErrOutdated)
+		return fmt.Errorf("patch pod %s: %w", pod.Name, kube.ErrStale)
 	}
 	return err
 }
@@ -128,12 +128,12 @@ func (r *Reconciler) keepPod(ctx context.Context, pod *corev1.Pod, on bool) erro
 // releasePods removes the finalizer from the pods of a cluster that was deleted during offline expansion.
 func (r *Reconciler) releasePods(ctx context.Context, cluster client.ObjectKey) error {
 	list := &corev1.PodList{}
-	if err := r.Client.List(ctx, list, ofMembers(cluster)...); err != nil {
+	if err := r.Client.List(ctx, list, memberListOptions(cluster)...); err != nil {
 		return fmt.Errorf("list pods: %w", err)
 	}
 	for i := range list.Items {
-		if pod := &list.Items[i]; slices.Contains(pod.Finalizers, finalizerGrowth) {
-			if err := r.keepPod(ctx, pod, false); err != nil {
+		if pod := &list.Items[i]; slices.Contains(pod.Finalizers, finalizerExpansion) {
+			if err := r.setPodFinalizer(ctx, pod, false); err != nil {
 				return err
 			}
 		}
@@ -141,7 +141,7 @@ func (r *Reconciler) releasePods(ctx context.Context, cluster client.ObjectKey) 
 	return nil
 }
 
-func claimCondition(c *corev1.PersistentVolumeClaim, t corev1.PersistentVolumeClaimConditionType) *corev1.PersistentVolumeClaimCondition {
+func pvcCondition(c *corev1.PersistentVolumeClaim, t corev1.PersistentVolumeClaimConditionType) *corev1.PersistentVolumeClaimCondition {
 	i := slices.IndexFunc(c.Status.Conditions, func(r corev1.PersistentVolumeClaimCondition) bool {
 		return r.Type == t && r.Status == corev1.ConditionTrue
 	})
@@ -152,6 +152,6 @@ func claimCondition(c *corev1.PersistentVolumeClaim, t corev1.PersistentVolumeCl
 }
 
 // rejectedAsInUse reports whether the driver refused to expand a volume because it is in use.
-func refusedInUse(failed *corev1.PersistentVolumeClaimCondition) bool {
+func rejectedAsInUse(failed *corev1.PersistentVolumeClaimCondition) bool {
 	return strings.Contains(failed.Message, codes.FailedPrecondition.String())
 }

@@ -23,8 +23,8 @@ const (
 	badDisk = "failed to expand pvc with rpc error: code = Internal desc = resize2fs: bad magic number"
 )
 
-func TestHowAVolumeGrows(t *testing.T) {
-	now, patience := time.Now(), 5*time.Minute
+func TestVolumeExpansionState(t *testing.T) {
+	now, timeout := time.Now(), 5*time.Minute
 	type conditions map[corev1.PersistentVolumeClaimConditionType]string
 	for _, c := range []struct {
 		what       string
@@ -36,8 +36,8 @@ func TestHowAVolumeGrows(t *testing.T) {
 	}{
 		{"nothing grows", nil, 0, time.Hour, false, ""},
 		{"it may still grow by itself", conditions{filePending: ""}, time.Minute, time.Hour, false, ""},
-		{"it waits for a new pod", conditions{filePending: ""}, patience, time.Hour, true, ""},
-		{"the driver says so", conditions{filePending: "", nodeFailed: inUse}, patience, time.Hour, true, ""},
+		{"it waits for a new pod", conditions{filePending: ""}, timeout, time.Hour, true, ""},
+		{"the driver says so", conditions{filePending: "", nodeFailed: inUse}, timeout, time.Hour, true, ""},
 		{"there is a new pod", conditions{filePending: ""}, time.Hour, time.Minute, false, ""},
 		{"the new pod did not help", conditions{filePending: "", nodeFailed: inUse}, time.Hour, time.Minute, false, inUse},
 		{"a restart would not help", conditions{filePending: "", nodeFailed: badDisk}, time.Hour, 2 * time.Hour, false, badDisk},
@@ -47,22 +47,22 @@ func TestHowAVolumeGrows(t *testing.T) {
 		{"nobody says why it does not grow", conditions{}, time.Hour, 2 * time.Hour, false, "its capacity is still 1Gi instead of 2Gi"},
 		{"the driver has failed", conditions{driverFailed: badDisk}, time.Hour, 2 * time.Hour, false, badDisk},
 	} {
-		claim := &corev1.PersistentVolumeClaim{}
+		pvc := &corev1.PersistentVolumeClaim{}
 		for kind, message := range c.conditions {
-			claim.Status.Conditions = append(claim.Status.Conditions, corev1.PersistentVolumeClaimCondition{
+			pvc.Status.Conditions = append(pvc.Status.Conditions, corev1.PersistentVolumeClaimCondition{
 				Type: kind, Status: corev1.ConditionTrue, Message: message, LastTransitionTime: metav1.NewTime(now.Add(-c.since)),
 			})
 		}
-		if got := growsAtRestart(claim, now.Add(-c.pod), now, patience); got != c.restart {
+		if got := needsRestartToResize(pvc, now.Add(-c.pod), now, timeout); got != c.restart {
 			t.Errorf("%s: restart is %v", c.what, got)
 		}
-		claim.Status.Phase, claim.Status.Capacity = corev1.ClaimBound, corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}
-		claim.Spec.Resources.Requests = claim.Status.Capacity
+		pvc.Status.Phase, pvc.Status.Capacity = corev1.ClaimBound, corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}
+		pvc.Spec.Resources.Requests = pvc.Status.Capacity
 		if c.conditions != nil {
-			claim.Spec.Resources.Requests = corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("2Gi")}
+			pvc.Spec.Resources.Requests = corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("2Gi")}
 		}
-		claim.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: resources.FieldManager, Time: &metav1.Time{Time: now.Add(-c.since)}}}
-		if got := (&observation{now: now}).growthProblem(claim, plan.Pod{CreatedAt: now.Add(-c.pod)}); (got == "") != (c.problem == "") || !strings.Contains(got, c.problem) {
+		pvc.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: resources.FieldManager, Time: &metav1.Time{Time: now.Add(-c.since)}}}
+		if got := (&observation{now: now}).expansionProblem(pvc, plan.Pod{CreatedAt: now.Add(-c.pod)}); (got == "") != (c.problem == "") || !strings.Contains(got, c.problem) {
 			t.Errorf("%s: the problem is %q", c.what, got)
 		}
 	}
@@ -70,51 +70,51 @@ func TestHowAVolumeGrows(t *testing.T) {
 
 // Some volumes support only offline expansion. A working member is stopped for it only while others serve,
 // and not again after a failed attempt.
-func TestWhichPodsEndForTheirVolumes(t *testing.T) {
+func TestOfflineExpansionRestarts(t *testing.T) {
 	for _, c := range []struct {
 		what   string
 		change func(*observation)
-		want   plan.Restart
+		want   plan.RestartReason
 	}{
-		{"one of three", func(*observation) {}, plan.ToGrowUnused},
+		{"one of three", func(*observation) {}, plan.RestartForOfflineExpansion},
 		{"the only one", func(o *observation) { o.world.Spec.Replicas = 1 }, ""},
 		{"the only one, whose volume is full", func(o *observation) {
 			o.world.Spec.Replicas, o.world.Pods = 1, map[int]plan.Pod{0: {ExitCode: plan.ExitVolumeFull}}
-		}, plan.ToGrowUnused},
+		}, plan.RestartForOfflineExpansion},
 		{"the only one, which is to get company", func(o *observation) {
-			o.world.ListKnown, o.world.Members = true, []plan.Member{{}}
+			o.world.MembershipKnown, o.world.Members = true, []plan.Member{{}}
 		}, ""},
 		{"one that starts", func(o *observation) { o.world.Pods = map[int]plan.Pod{0: {Running: true}} }, ""},
 		{"users restart the pods", func(o *observation) { o.world.Spec.OnDelete = true }, ""},
-		{"its node does not answer", func(o *observation) { o.world.Pods[0] = plan.Pod{Kept: true, Terminating: true, NodeDown: true} }, ""},
+		{"its node does not answer", func(o *observation) { o.world.Pods[0] = plan.Pod{Held: true, Terminating: true, NodeDown: true} }, ""},
 		{"the driver tries again", func(o *observation) {
-			o.world.Pods[0] = plan.Pod{Kept: true, Terminating: true}
-			o.claims[0].Status.Conditions = nil
-		}, plan.ToGrowUnused},
-		{"it has grown", func(o *observation) { o.claims[0].Status.Capacity = o.claims[0].Spec.Resources.Requests }, ""},
+			o.world.Pods[0] = plan.Pod{Held: true, Terminating: true}
+			o.pvcs[0].Status.Conditions = nil
+		}, plan.RestartForOfflineExpansion},
+		{"it has grown", func(o *observation) { o.pvcs[0].Status.Capacity = o.pvcs[0].Spec.Resources.Requests }, ""},
 		{"only the file system is left", func(o *observation) {
-			o.claims[0].Status.Conditions = append(o.claims[0].Status.Conditions, corev1.PersistentVolumeClaimCondition{Type: filePending, Status: corev1.ConditionTrue})
+			o.pvcs[0].Status.Conditions = append(o.pvcs[0].Status.Conditions, corev1.PersistentVolumeClaimCondition{Type: filePending, Status: corev1.ConditionTrue})
 		}, ""},
 		{"its claim is being deleted", func(o *observation) { o.world.Volumes[0] = plan.Volume{Terminating: true} }, ""},
 		{"its claim is being deleted, and the volume is full", func(o *observation) {
 			o.world.Pods[0], o.world.Volumes[0] = plan.Pod{ExitCode: plan.ExitVolumeFull}, plan.Volume{Terminating: true}
 		}, ""},
-		{"it gets another class", func(o *observation) { o.world.Volumes[0] = plan.Volume{OtherClass: true} }, ""},
-		{"it was in vain", func(o *observation) { o.claims[0].Annotations = map[string]string{annotationGaveUp: "2Gi"} }, ""},
+		{"it gets another class", func(o *observation) { o.world.Volumes[0] = plan.Volume{StorageClassDiffers: true} }, ""},
+		{"it was in vain", func(o *observation) { o.pvcs[0].Annotations = map[string]string{annotationExpansionFailed: "2Gi"} }, ""},
 		{"it was in vain for another member", func(o *observation) {
-			o.claims[1] = o.claims[0].DeepCopy()
-			o.claims[1].Annotations = map[string]string{annotationGaveUp: "2Gi"}
+			o.pvcs[1] = o.pvcs[0].DeepCopy()
+			o.pvcs[1].Annotations = map[string]string{annotationExpansionFailed: "2Gi"}
 		}, ""},
-		{"it was in vain for another size", func(o *observation) { o.claims[0].Annotations = map[string]string{annotationGaveUp: "1Gi"} }, plan.ToGrowUnused},
+		{"it was in vain for another size", func(o *observation) { o.pvcs[0].Annotations = map[string]string{annotationExpansionFailed: "1Gi"} }, plan.RestartForOfflineExpansion},
 	} {
-		claim := &corev1.PersistentVolumeClaim{}
-		claim.Spec.Resources.Requests = corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("2Gi")}
-		claim.Status.Phase, claim.Status.Capacity = corev1.ClaimBound, corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}
-		claim.Status.Conditions = []corev1.PersistentVolumeClaimCondition{{Type: driverFailed, Status: corev1.ConditionTrue, Message: inUse}}
-		o := &observation{claims: map[int]*corev1.PersistentVolumeClaim{0: claim}}
+		pvc := &corev1.PersistentVolumeClaim{}
+		pvc.Spec.Resources.Requests = corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("2Gi")}
+		pvc.Status.Phase, pvc.Status.Capacity = corev1.ClaimBound, corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}
+		pvc.Status.Conditions = []corev1.PersistentVolumeClaimCondition{{Type: driverFailed, Status: corev1.ConditionTrue, Message: inUse}}
+		o := &observation{pvcs: map[int]*corev1.PersistentVolumeClaim{0: pvc}}
 		o.world.Spec.Replicas, o.world.Pods, o.world.Volumes = 3, map[int]plan.Pod{0: {Ready: true}}, map[int]plan.Volume{}
 		c.change(o)
-		o.growthFacts(time.Minute)
+		o.fillExpansionState(time.Minute)
 		if got := o.world.Pods[0].NeedsRestart; got != c.want {
 			t.Errorf("%s: %q instead of %q", c.what, got, c.want)
 		}

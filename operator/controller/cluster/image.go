@@ -20,8 +20,8 @@ const annotationImage = "metastore.io/image"
 // image returns the image of new pods, from the StatefulSet or else from the status. It is empty until the
 // first StatefulSet is created.
 func (o *observation) image() string {
-	if o.set != nil {
-		for _, c := range o.set.Spec.Template.Spec.Containers {
+	if o.statefulSet != nil {
+		for _, c := range o.statefulSet.Spec.Template.Spec.Containers {
 			if c.Name == resources.Container {
 				return c.Image
 			}
@@ -33,8 +33,8 @@ func (o *observation) image() string {
 // appliedImage returns the image that the operator set on the StatefulSet, even if a webhook or a user has
 // changed it since.
 func (o *observation) appliedImage() string {
-	if o.set != nil {
-		if _, image, ok := strings.Cut(o.set.Annotations[annotationImage], " "); ok {
+	if o.statefulSet != nil {
+		if _, image, ok := strings.Cut(o.statefulSet.Annotations[annotationImage], " "); ok {
 			return image
 		}
 	}
@@ -64,8 +64,8 @@ func baseImage(c *v1alpha1.MetaStoreCluster, running, serverImage string) string
 func (r *Reconciler) defaultImage(o *observation) string {
 	c := o.cluster
 	image := baseImage(c, o.appliedImage(), r.ServerImage)
-	if namesNoImage(&c.Spec) && c.Status.DefaultImage != "" && o.appliedImage() != image {
-		return resources.AtLeast(image, o.newestVersion())
+	if usesDefaultImage(&c.Spec) && c.Status.DefaultImage != "" && o.appliedImage() != image {
+		return resources.ImageAtLeast(image, o.newestVersion())
 	}
 	return image
 }
@@ -76,29 +76,29 @@ func (r *Reconciler) defaultImage(o *observation) string {
 func (r *Reconciler) nextDefaultImage(o *observation) string {
 	spec := &o.cluster.Spec
 	switch {
-	case namesNoImage(spec):
+	case usesDefaultImage(spec):
 		return r.defaultImage(o)
-	case spec.Image == "" && o.allRun(resources.Image(spec, r.ServerImage)):
+	case spec.Image == "" && o.allRunImage(resources.Image(spec, r.ServerImage)):
 		return resources.Image(spec, r.ServerImage)
 	}
 	return cmp.Or(o.cluster.Status.DefaultImage, r.ServerImage)
 }
 
-func namesNoImage(s *v1alpha1.MetaStoreClusterSpec) bool { return s.Image == "" && s.Version == "" }
+func usesDefaultImage(s *v1alpha1.MetaStoreClusterSpec) bool { return s.Image == "" && s.Version == "" }
 
 // allRunImage reports whether every member is ready and runs image.
-func (o *observation) allRun(image string) bool {
+func (o *observation) allRunImage(image string) bool {
 	return o.appliedImage() == image && o.upToDate().Status == metav1.ConditionTrue && o.allMembersReady().Status == metav1.ConditionTrue
 }
 
 // imageChanging reports whether a pod is about to be restarted with a different image.
-func (o *observation) imageChanges() bool {
-	if o.set == nil || imageGeneration(o.set.Annotations) == "" {
+func (o *observation) imageChanging() bool {
+	if o.statefulSet == nil || imageGeneration(o.statefulSet.Annotations) == "" {
 		return false
 	}
-	wanted := containerImage(&o.set.Spec.Template.Spec)
+	desired := containerImage(&o.statefulSet.Spec.Template.Spec)
 	for ordinal, p := range o.pods {
-		if o.world.Pods[ordinal].Revision != o.set.Status.UpdateRevision && containerImage(&p.Spec) != wanted {
+		if o.world.Pods[ordinal].Revision != o.statefulSet.Status.UpdateRevision && containerImage(&p.Spec) != desired {
 			return true
 		}
 	}
@@ -113,9 +113,9 @@ func (o *observation) keepsImage() bool {
 	switch {
 	case u == nil || u.PreUpdateBackup == nil:
 		return false
-	case o.set == nil: // the StatefulSet is recreated for volume expansion
+	case o.statefulSet == nil: // the StatefulSet is recreated for volume expansion
 		return o.appliedImage() != ""
-	case w.StatefulSet.Refused != "":
+	case w.StatefulSet.PodCreateError != "":
 		return false
 	case w.Spec.Hibernated || w.StatefulSet.Replicas == 0:
 		return true
@@ -125,7 +125,7 @@ func (o *observation) keepsImage() bool {
 		switch {
 		case p.Ready:
 			ready++
-		case p.ExitCode != 0 || p.Refused != "" || w.Now.After(p.CreatedAt.Add(w.Limits.StartTimeout)):
+		case p.ExitCode != 0 || p.StartError != "" || w.Now.After(p.CreatedAt.Add(w.Limits.StartTimeout)):
 			return false
 		}
 	}
@@ -151,27 +151,27 @@ func containerImage(s *corev1.PodSpec) string {
 
 // withImageAnnotation adds annotationImage to the annotations of the StatefulSet. A StatefulSet that predates
 // the annotation gets it on its next image change.
-func (o *observation) withImageNote(annotations map[string]string, image string) map[string]string {
-	note := fmt.Sprintf("%d %s", o.cluster.Generation, image)
-	if o.set == nil {
-		return withNote(annotations, note)
+func (o *observation) withImageAnnotation(annotations map[string]string, image string) map[string]string {
+	value := fmt.Sprintf("%d %s", o.cluster.Generation, image)
+	if o.statefulSet == nil {
+		return setImageAnnotation(annotations, value)
 	}
-	live, noted := o.set.Annotations[annotationImage]
-	_, was, _ := strings.Cut(live, " ")
+	live, recorded := o.statefulSet.Annotations[annotationImage]
+	_, previous, _ := strings.Cut(live, " ")
 	switch {
-	case noted && was == image:
-		return withNote(annotations, live)
-	case !noted && o.image() == image:
+	case recorded && previous == image:
+		return setImageAnnotation(annotations, live)
+	case !recorded && o.image() == image:
 		return annotations
 	}
-	return withNote(annotations, note)
+	return setImageAnnotation(annotations, value)
 }
 
-func withNote(annotations map[string]string, note string) map[string]string {
+func setImageAnnotation(annotations map[string]string, value string) map[string]string {
 	if annotations == nil {
 		annotations = map[string]string{}
 	}
-	annotations[annotationImage] = note
+	annotations[annotationImage] = value
 	return annotations
 }
 
@@ -187,14 +187,14 @@ func imageGeneration(annotations map[string]string) string {
 func compareVersions(a, b string) int {
 	as, bs := strings.Split(a, "."), strings.Split(b, ".")
 	for i := range max(len(as), len(bs)) {
-		if c := cmp.Compare(part(as, i), part(bs, i)); c != 0 {
+		if c := cmp.Compare(versionComponent(as, i), versionComponent(bs, i)); c != 0 {
 			return c
 		}
 	}
 	return strings.Compare(a, b)
 }
 
-func part(parts []string, i int) int {
+func versionComponent(parts []string, i int) int {
 	if i >= len(parts) {
 		return 0
 	}

@@ -16,7 +16,7 @@ func (r *Reconciler) keyspaceBackups(ctx context.Context, o *observation) (out p
 	if o.cluster.Spec.Keyspaces == nil || o.isOrphaned() {
 		return out
 	}
-	all, err := r.keyspacesOf(ctx, o)
+	all, err := r.listKeyspaces(ctx, o)
 	if err != nil {
 		return plan.KeyspaceBackups{ListError: err.Error()}
 	}
@@ -24,7 +24,7 @@ func (r *Reconciler) keyspaceBackups(ctx context.Context, o *observation) (out p
 	if len(all) == 0 {
 		return out
 	}
-	admits, err := r.admission(ctx, o)
+	admits, err := r.namespaceFilter(ctx, o)
 	if err != nil {
 		return plan.KeyspaceBackups{ListError: err.Error()}
 	}
@@ -33,7 +33,7 @@ func (r *Reconciler) keyspaceBackups(ctx context.Context, o *observation) (out p
 		case k.Status.Keyspace == "" && !admits(k.Namespace): // any namespace can reference the cluster
 		case k.DeletionTimestamp == nil:
 			out.Live = append(out.Live, name)
-		case awaitsLastBackup(k):
+		case awaitsFinalBackup(k):
 			out.Deleting = append(out.Deleting, name)
 		}
 	}

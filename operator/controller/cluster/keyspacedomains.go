@@ -16,27 +16,27 @@ import (
 // keyspace support while keyspaces exist. Members cannot start with that version in this case.
 func (r *Reconciler) keyspaceDomains(ctx context.Context, o *observation) []string {
 	if r.versionWithoutKeyspaces(o) != "" {
-		written := writtenDomains(o.settings)
+		written := configuredDomains(o.configMap)
 		if len(written) == 0 {
 			return nil
 		}
-		if all, err := r.keyspacesOf(ctx, o); err == nil && len(all) == 0 {
+		if all, err := r.listKeyspaces(ctx, o); err == nil && len(all) == 0 {
 			return nil
 		}
 		return written
 	}
 	if o.cluster.Spec.Keyspaces == nil {
-		return writtenDomains(o.settings)
+		return configuredDomains(o.configMap)
 	}
 	return resources.KeyspaceDomains(o.cluster, r.Domain)
 }
 
 // serverNames returns the DNS names for the members' certificate on a port. The keyspace wildcards are
 // included as long as the members are configured with the domains, even after spec.keyspaces is removed.
-func (r *Reconciler) serverNames(o *observation, e resources.End) []string {
+func (r *Reconciler) serverNames(o *observation, e resources.CertRole) []string {
 	names := resources.ServerNames(o.cluster, e, r.Domain)
-	if e == resources.EndClient && o.cluster.Spec.Keyspaces == nil {
-		for _, domain := range writtenDomains(o.settings) {
+	if e == resources.RoleClient && o.cluster.Spec.Keyspaces == nil {
+		for _, domain := range configuredDomains(o.configMap) {
 			names = append(names, "*."+domain)
 		}
 	}
@@ -48,10 +48,10 @@ func (r *Reconciler) serverNames(o *observation, e resources.End) []string {
 // configuration.
 func (r *Reconciler) versionWithoutKeyspaces(o *observation) string {
 	versions := []string{
-		o.oldestVersion(o.cluster.Status.Version), resources.Tag(resources.Image(&o.cluster.Spec, r.defaultImage(o))), resources.Tag(o.appliedImage()),
+		o.oldestVersion(o.cluster.Status.Version), resources.ImageTag(resources.Image(&o.cluster.Spec, r.defaultImage(o))), resources.ImageTag(o.appliedImage()),
 	}
 	for _, p := range o.pods {
-		versions = append(versions, resources.Tag(containerImage(&p.Spec)))
+		versions = append(versions, resources.ImageTag(containerImage(&p.Spec)))
 	}
 	for _, v := range versions {
 		if resources.LacksKeyspaces(v) {
@@ -62,11 +62,11 @@ func (r *Reconciler) versionWithoutKeyspaces(o *observation) string {
 }
 
 // configuredDomains reads the keyspace domains from the members' ConfigMap.
-func writtenDomains(settings *corev1.ConfigMap) []string {
-	if settings == nil {
+func configuredDomains(configMap *corev1.ConfigMap) []string {
+	if configMap == nil {
 		return nil
 	}
-	for _, text := range settings.Data {
+	for _, text := range configMap.Data {
 		var file struct {
 			Domains string `json:"keyspace-domain"`
 		}

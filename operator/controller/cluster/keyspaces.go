@@ -23,20 +23,20 @@ import (
 
 // maxDNSChangesPerReconcile limits how many keyspace DNS objects one reconcile applies or deletes. Later
 // reconciles handle the rest.
-const mostNameChanges = 20
+const maxDNSChangesPerReconcile = 20
 
 // keyspaceDNSState is the observed state of the objects that provide the keyspaces' DNS names: a headless
 // Service and its EndpointSlices. Members do not depend on them, so their problems block nothing else.
-type keyspaceFacts struct {
+type keyspaceDNSState struct {
 	// toApply holds the objects that are missing or out of date, and toDelete those that are no longer
 	// needed.
-	missing, unwanted []client.Object
+	toApply, toDelete []client.Object
 	// addresses holds the cluster IPs of the client Service, which the keyspace names resolve to.
 	addresses []string
 	// versions holds the resource versions of the observed EndpointSlices, by name. A slice is replaced only
 	// if it is unchanged, because its new content is derived from the observed one.
 	versions map[string]string
-	complaints
+	firstProblem
 }
 
 // clusterOfKeyspace maps a MetaStoreKeyspace to its cluster.
@@ -55,33 +55,33 @@ func KeyOf(k *v1alpha1.MetaStoreKeyspace) types.NamespacedName {
 
 // diffKeyspaceDNS determines which keyspace DNS objects must be applied or deleted. clients is the client
 // Service, or nil if it does not exist yet.
-func (r *Reconciler) compareKeyspaces(ctx context.Context, o *observation, clients *corev1.Service) {
-	if clients != nil && !OfEarlier(clients, o.cluster) {
+func (r *Reconciler) diffKeyspaceDNS(ctx context.Context, o *observation, clients *corev1.Service) {
+	if clients != nil && !OwnedByPreviousCluster(clients, o.cluster) {
 		o.keyspaces.addresses = slices.DeleteFunc(slices.Clone(clients.Spec.ClusterIPs), func(a string) bool { return a == corev1.ClusterIPNone })
 	}
-	err := r.compareNames(ctx, o)
+	err := r.diffDNSObjects(ctx, o)
 	switch {
 	case apierrors.IsForbidden(err), meta.IsNoMatchError(err):
-		o.keyspaces.complain("the operator is not permitted to read the objects needed for keyspace DNS names; upgrade its RBAC role and the CRDs: %v", err)
+		o.keyspaces.reportProblem("the operator is not permitted to read the objects needed for keyspace DNS names; upgrade its RBAC role and the CRDs: %v", err)
 	case err != nil: // the next reconcile retries
-		o.keyspaces.complain("cannot read the objects for keyspace DNS names: %v", err)
+		o.keyspaces.reportProblem("cannot read the objects for keyspace DNS names: %v", err)
 	}
 }
 
-func (r *Reconciler) compareNames(ctx context.Context, o *observation) error {
+func (r *Reconciler) diffDNSObjects(ctx context.Context, o *observation) error {
 	k, name := &o.keyspaces, resources.KeyspacesServiceName(o.cluster.Name)
-	wanted := o.cluster.Spec.Keyspaces != nil
+	enabled := o.cluster.Spec.Keyspaces != nil
 	service, err := kube.Fetch(ctx, r.Client, o.cluster, name, &corev1.Service{})
-	if service == nil && err == nil && wanted { // the cache holds only Services with the operator's labels
+	if service == nil && err == nil && enabled { // the cache holds only Services with the operator's labels
 		service, err = kube.Fetch(ctx, r.Live, o.cluster, name, &corev1.Service{})
 	}
 	switch {
 	case err != nil:
 		return err
-	case !wanted && (service == nil || !metav1.IsControlledBy(service, o.cluster)):
+	case !enabled && (service == nil || !metav1.IsControlledBy(service, o.cluster)):
 		return nil // the Service is created first and deleted last, so no slices exist either
-	case wanted && service != nil && !isOurs(service, o.cluster):
-		k.complain("Service %s already exists and is not managed by the operator, which needs that name for this cluster's "+
+	case enabled && service != nil && !isManaged(service, o.cluster):
+		k.reportProblem("Service %s already exists and is not managed by the operator, which needs that name for this cluster's "+
 			"keyspaces; rename the Service or the cluster", name)
 		return nil
 	}
@@ -89,18 +89,18 @@ func (r *Reconciler) compareNames(ctx context.Context, o *observation) error {
 	if err != nil {
 		return err
 	}
-	var slicesWanted []*discoveryv1.EndpointSlice
-	if wanted {
+	var desiredSlices []*discoveryv1.EndpointSlice
+	if enabled {
 		names, err := r.servedKeyspaces(ctx, o)
 		if err != nil {
 			return err
 		}
-		r.wantName(o, "Service/", kube.Stamp(r.builder(o).KeyspacesService()), service)
+		r.queueDNSObject(o, "Service/", kube.WithAppliedHash(r.builder(o).KeyspacesService()), service)
 		// A member that is not configured with the keyspace domains yet would route clients to the default
 		// keyspace. Once all members are configured, later ones are too, so existing names are kept
 		// regardless of the state of the pods.
-		if o.allKnowKeyspaces() || len(existing) > 0 {
-			slicesWanted = r.builder(o).KeyspaceSlices(existing, names, k.addresses)
+		if o.allPodsKeyspaceAware() || len(existing) > 0 {
+			desiredSlices = r.builder(o).KeyspaceSlices(existing, names, k.addresses)
 		}
 	}
 	k.versions = map[string]string{}
@@ -108,49 +108,49 @@ func (r *Reconciler) compareNames(ctx context.Context, o *observation) error {
 	for i := range existing {
 		live[existing[i].Name], k.versions[existing[i].Name] = &existing[i], existing[i].ResourceVersion
 	}
-	for _, s := range slicesWanted {
-		r.wantName(o, "EndpointSlice/", kube.Stamp(s), live[s.Name])
+	for _, s := range desiredSlices {
+		r.queueDNSObject(o, "EndpointSlice/", kube.WithAppliedHash(s), live[s.Name])
 		delete(live, s.Name)
 	}
 	for i := range existing {
 		if s := &existing[i]; live[s.Name] != nil {
-			k.unwanted = append(k.unwanted, s)
+			k.toDelete = append(k.toDelete, s)
 		}
 	}
-	if !wanted {
-		k.unwanted = append(k.unwanted, service)
+	if !enabled {
+		k.toDelete = append(k.toDelete, service)
 	}
 	return nil
 }
 
 // queueDNSObject queues a keyspace DNS object for applying if it is missing or out of date.
-func (r *Reconciler) wantName(o *observation, kind string, wanted, live client.Object) {
+func (r *Reconciler) queueDNSObject(o *observation, kind string, desired, live client.Object) {
 	contested := len(o.contested)
-	if r.differsNow(o, kind+wanted.GetName(), wanted, live) {
-		o.keyspaces.missing = append(o.keyspaces.missing, wanted)
+	if r.needsApply(o, kind+desired.GetName(), desired, live) {
+		o.keyspaces.toApply = append(o.keyspaces.toApply, desired)
 	}
 	if len(o.contested) > contested {
-		o.keyspaces.complain("%s", o.contested[contested])
+		o.keyspaces.reportProblem("%s", o.contested[contested])
 	}
 }
 
 // keyspaceSlices returns the EndpointSlices that the operator has created for keyspace DNS names.
 func (r *Reconciler) keyspaceSlices(ctx context.Context, o *observation) ([]discoveryv1.EndpointSlice, error) {
 	list := &discoveryv1.EndpointSliceList{}
-	err := r.late.Reader(ctx, &discoveryv1.EndpointSlice{}, r.Live).List(ctx, list,
+	err := r.optionalCache.Reader(ctx, &discoveryv1.EndpointSlice{}, r.Live).List(ctx, list,
 		client.InNamespace(o.cluster.Namespace), client.MatchingLabels(resources.KeyspaceSliceLabels(o.cluster)), client.UnsafeDisableDeepCopy)
 	if err != nil {
 		return nil, fmt.Errorf("list EndpointSlices: %w", err)
 	}
-	return slices.DeleteFunc(list.Items, func(s discoveryv1.EndpointSlice) bool { return !isOurs(&s, o.cluster) }), nil
+	return slices.DeleteFunc(list.Items, func(s discoveryv1.EndpointSlice) bool { return !isManaged(&s, o.cluster) }), nil
 }
 
 // listKeyspaces returns the MetaStoreKeyspaces that reference the cluster. They belong to the cache and must
 // not be modified.
-func (r *Reconciler) keyspacesOf(ctx context.Context, o *observation) ([]*v1alpha1.MetaStoreKeyspace, error) {
+func (r *Reconciler) listKeyspaces(ctx context.Context, o *observation) ([]*v1alpha1.MetaStoreKeyspace, error) {
 	list := &v1alpha1.MetaStoreKeyspaceList{}
 	// There may be thousands, so they are not deep-copied.
-	if err := r.late.Reader(ctx, &v1alpha1.MetaStoreKeyspace{}, r.Live).List(ctx, list, client.InNamespace(r.Namespace), client.UnsafeDisableDeepCopy); err != nil {
+	if err := r.optionalCache.Reader(ctx, &v1alpha1.MetaStoreKeyspace{}, r.Live).List(ctx, list, client.InNamespace(r.Namespace), client.UnsafeDisableDeepCopy); err != nil {
 		return nil, fmt.Errorf("list MetaStoreKeyspaces: %w", err)
 	}
 	var out []*v1alpha1.MetaStoreKeyspace
@@ -164,17 +164,17 @@ func (r *Reconciler) keyspacesOf(ctx context.Context, o *observation) ([]*v1alph
 
 // servedKeyspaces returns the names of the keyspaces that the cluster serves.
 func (r *Reconciler) servedKeyspaces(ctx context.Context, o *observation) ([]string, error) {
-	all, err := r.keyspacesOf(ctx, o)
+	all, err := r.listKeyspaces(ctx, o)
 	if err != nil {
 		return nil, err
 	}
-	admits, err := r.admission(ctx, o)
+	admits, err := r.namespaceFilter(ctx, o)
 	if err != nil {
 		return nil, err
 	}
 	var out []string
 	for _, k := range all {
-		if k.DeletionTimestamp == nil && admits(k.Namespace) || awaitsLastBackup(k) {
+		if k.DeletionTimestamp == nil && admits(k.Namespace) || awaitsFinalBackup(k) {
 			out = append(out, resources.KeyspaceName(k.Namespace, k.Name))
 		}
 	}
@@ -183,17 +183,17 @@ func (r *Reconciler) servedKeyspaces(ctx context.Context, o *observation) ([]str
 
 // awaitsFinalBackup reports whether a deleted keyspace is waiting for its final backup. The backup needs the
 // DNS name, even if the cluster no longer allows the keyspace's namespace.
-func awaitsLastBackup(k *v1alpha1.MetaStoreKeyspace) bool {
+func awaitsFinalBackup(k *v1alpha1.MetaStoreKeyspace) bool {
 	return k.DeletionTimestamp != nil && k.Spec.DeletionPolicy == v1alpha1.KeyspaceBackup && controllerutil.ContainsFinalizer(k, v1alpha1.FinalizerKeyspace)
 }
 
 // namespaceFilter returns a function that reports whether the cluster allows keyspaces from a namespace.
-func (r *Reconciler) admission(ctx context.Context, o *observation) (func(namespace string) bool, error) {
+func (r *Reconciler) namespaceFilter(ctx context.Context, o *observation) (func(namespace string) bool, error) {
 	known := map[string]*corev1.Namespace{}
 	switch {
-	case !resources.AdmitsByLabels(o.cluster):
+	case !resources.SelectsNamespacesByLabel(o.cluster):
 		return func(name string) bool {
-			return resources.Admits(o.cluster, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}})
+			return resources.AllowsNamespace(o.cluster, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}})
 		}, nil
 	case r.Namespace != "": // a namespace-scoped operator may not list namespaces, and sees only its own keyspaces
 		n := &corev1.Namespace{}
@@ -203,18 +203,18 @@ func (r *Reconciler) admission(ctx context.Context, o *observation) (func(namesp
 		known[n.Name] = n
 	default:
 		list := &corev1.NamespaceList{}
-		if err := r.late.Reader(ctx, &corev1.Namespace{}, r.Live).List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
+		if err := r.optionalCache.Reader(ctx, &corev1.Namespace{}, r.Live).List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
 			return nil, fmt.Errorf("list namespaces: %w", err)
 		}
 		for i := range list.Items {
 			known[list.Items[i].Name] = &list.Items[i]
 		}
 	}
-	return func(name string) bool { return known[name] != nil && resources.Admits(o.cluster, known[name]) }, nil
+	return func(name string) bool { return known[name] != nil && resources.AllowsNamespace(o.cluster, known[name]) }, nil
 }
 
 // keyspaceAwarePods returns the number of pods that are configured with the keyspace domains.
-func (o *observation) knowingKeyspaces() (n int) {
+func (o *observation) keyspaceAwarePods() (n int) {
 	for _, p := range o.pods {
 		if p.Annotations[resources.AnnotationKeyspaces] != "" {
 			n++
@@ -223,37 +223,37 @@ func (o *observation) knowingKeyspaces() (n int) {
 	return n
 }
 
-func (o *observation) allKnowKeyspaces() bool {
-	return len(o.pods) > 0 && o.knowingKeyspaces() == len(o.pods)
+func (o *observation) allPodsKeyspaceAware() bool {
+	return len(o.pods) > 0 && o.keyspaceAwarePods() == len(o.pods)
 }
 
 // reconcileKeyspaceDNS applies and deletes the keyspace DNS objects. As with the NetworkPolicy, these are not
 // planner steps. New keyspaces get their DNS names even while the cluster is paused.
-func (r *Reconciler) changeKeyspaces(ctx context.Context, o *observation) {
+func (r *Reconciler) reconcileKeyspaceDNS(ctx context.Context, o *observation) {
 	k := &o.keyspaces
 	if o.world.Deleting {
 		return
 	}
 	changes := 0
-	for ; len(k.missing) > 0 && changes < mostNameChanges; changes++ {
-		next := k.missing[0]
+	for ; len(k.toApply) > 0 && changes < maxDNSChangesPerReconcile; changes++ {
+		next := k.toApply[0]
 		kind := next.GetObjectKind().GroupVersionKind().Kind
-		switch err := r.applyDiffering(ctx, o, kind+"/"+next.GetName(), next, k.versions[next.GetName()]); {
-		case kube.IsOutdated(err):
+		switch err := r.applyAndTrack(ctx, o, kind+"/"+next.GetName(), next, k.versions[next.GetName()]); {
+		case kube.IsStale(err):
 			return // the next reconcile retries
 		case err != nil:
-			k.complain("cannot publish keyspace DNS names: %v", err)
+			k.reportProblem("cannot publish keyspace DNS names: %v", err)
 			return
 		}
-		k.missing = k.missing[1:]
+		k.toApply = k.toApply[1:]
 	}
-	for ; len(k.unwanted) > 0 && changes < mostNameChanges; changes++ {
-		if err := kube.DeleteObserved(ctx, r.Client, k.unwanted[0]); err != nil {
-			if !kube.IsOutdated(err) {
-				k.complain("cannot remove keyspace DNS names: %v", err)
+	for ; len(k.toDelete) > 0 && changes < maxDNSChangesPerReconcile; changes++ {
+		if err := kube.DeleteObserved(ctx, r.Client, k.toDelete[0]); err != nil {
+			if !kube.IsStale(err) {
+				k.reportProblem("cannot remove keyspace DNS names: %v", err)
 			}
 			return
 		}
-		k.unwanted = k.unwanted[1:]
+		k.toDelete = k.toDelete[1:]
 	}
 }

@@ -15,25 +15,25 @@ import (
 // local disk. It returns false if the operator may not read PersistentVolumes or Nodes because it is
 // namespace-scoped.
 func (r *Reconciler) boundToLostNode(ctx context.Context, c *corev1.PersistentVolumeClaim) (bool, error) {
-	pv, err := kube.VolumeOf(ctx, r.Live, c)
+	pv, err := kube.BoundVolume(ctx, r.Live, c)
 	if pv == nil || err != nil {
 		return false, err
 	}
-	hosts := hostsOf(pv)
+	hosts := affinityHostnames(pv)
 	if len(hosts) == 0 {
 		return false, nil
 	}
-	within, err := labels.NewRequirement(corev1.LabelHostname, selection.In, hosts)
+	requirement, err := labels.NewRequirement(corev1.LabelHostname, selection.In, hosts)
 	if err != nil {
 		return false, nil // no node can have such a label
 	}
-	nodes, known, err := kube.Nodes(ctx, r.Live, labels.NewSelector().Add(*within))
+	nodes, known, err := kube.Nodes(ctx, r.Live, labels.NewSelector().Add(*requirement))
 	return known && len(nodes) == 0, err
 }
 
 // affinityHostnames returns the hostnames of the nodes that can access a volume, or nil if any term of its
 // node affinity does not select by hostname.
-func hostsOf(pv *corev1.PersistentVolume) []string {
+func affinityHostnames(pv *corev1.PersistentVolume) []string {
 	if pv.Spec.NodeAffinity == nil || pv.Spec.NodeAffinity.Required == nil {
 		return nil
 	}

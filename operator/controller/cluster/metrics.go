@@ -16,11 +16,11 @@ import (
 // Per-cluster metrics. Each has the labels namespace and cluster; all other labels have low cardinality. In
 // PromQL, time() minus a timestamp gives the duration of a state.
 var (
-	steps = prometheus.NewCounterVec(prometheus.CounterOpts{
+	stepsTotal = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "metastore_operator_steps_total",
 		Help: "Total number of reconcile steps executed, by operation, action, and whether the step failed.",
 	}, []string{"namespace", "cluster", "operation", "action", "failed"})
-	repairs = prometheus.NewCounterVec(prometheus.CounterOpts{
+	repairsTotal = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "metastore_operator_repairs_total",
 		Help: "Total number of members removed for replacement, by reason.",
 	}, []string{"namespace", "cluster", "reason"})
@@ -57,13 +57,13 @@ var (
 	}, []string{"namespace", "cluster"})
 )
 
-type perCluster interface {
+type perClusterVec interface {
 	prometheus.Collector
 	DeletePartialMatch(prometheus.Labels) int
 }
 
-var perClusterMetrics = []perCluster{
-	certificateEnds, steps, repairs, rolledPods, conditionSince, operationSince, quorumLost, hibernated, lastBackupTime, lastBackupBytes,
+var perClusterMetrics = []perClusterVec{
+	certificateExpiry, stepsTotal, repairsTotal, rolledPods, conditionSince, operationSince, quorumLost, hibernated, lastBackupTime, lastBackupBytes,
 }
 
 func init() {
@@ -77,23 +77,23 @@ func forgetMetrics(namespace, name string) {
 	for _, m := range perClusterMetrics {
 		m.DeletePartialMatch(prometheus.Labels{"namespace": namespace, "cluster": name})
 	}
-	backup.ForgetMetrics(namespace, name)
+	backup.DeleteMetrics(namespace, name)
 }
 
 // countStep counts an executed or failed step. Transient failures are not counted.
 func (o *observation) countStep(d plan.Decision, err error) {
-	if transient(err) {
+	if isTransient(err) {
 		return
 	}
 	ns, name, failed := o.cluster.Namespace, o.cluster.Name, "false"
 	if err != nil {
 		failed = "true"
 	}
-	steps.WithLabelValues(ns, name, string(d.Operation), string(d.Step.Action), failed).Inc()
+	stepsTotal.WithLabelValues(ns, name, string(d.Operation), string(d.Step.Action), failed).Inc()
 	switch {
 	case err != nil:
 	case d.Step.Action == plan.Remove && slices.Contains([]v1alpha1.OperationType{v1alpha1.OperationReplace, v1alpha1.OperationRecover}, d.Operation):
-		repairs.WithLabelValues(ns, name, d.Reason).Inc()
+		repairsTotal.WithLabelValues(ns, name, d.Reason).Inc()
 	case d.Step.Action == plan.DeletePod && d.Operation == v1alpha1.OperationRoll:
 		rolledPods.WithLabelValues(ns, name).Inc()
 	}

@@ -11,20 +11,20 @@ import (
 
 func TestAvailabilityMetrics(t *testing.T) {
 	for name, c := range map[string]struct {
-		change                   func(*plan.World)
+		change                   func(*plan.State)
 		wantLost, wantHibernated float64
 	}{
-		"all pods are Pending":         {func(*plan.World) {}, 1, 0},
-		"a quorum serves":              {func(w *plan.World) { w.ListKnown = true }, 0, 0},
-		"only the operator is cut off": {func(w *plan.World) { w.Pods[0], w.Pods[1] = plan.Pod{Ready: true}, plan.Pod{Ready: true} }, 0, 0},
-		"the first start":              {func(w *plan.World) { w.Bootstrapped = false }, 0, 0},
-		"a restore":                    {func(w *plan.World) { w.Restore = &plan.Restore{} }, 0, 0},
-		"a deletion":                   {func(w *plan.World) { w.Deleting = true }, 0, 0},
-		"hibernation begins":           {func(w *plan.World) { w.Spec.Hibernated, w.StatefulSet.Replicas = true, 0 }, 0, 1},
-		"hibernated":                   {func(w *plan.World) { w.Spec.Hibernated, w.StatefulSet.Replicas, w.Pods = true, 0, nil }, 0, 1},
-		"paused before it hibernates":  {func(w *plan.World) { w.Spec.Hibernated, w.Spec.Paused = true, true }, 1, 0},
+		"all pods are Pending":         {func(*plan.State) {}, 1, 0},
+		"a quorum serves":              {func(w *plan.State) { w.MembershipKnown = true }, 0, 0},
+		"only the operator is cut off": {func(w *plan.State) { w.Pods[0], w.Pods[1] = plan.Pod{Ready: true}, plan.Pod{Ready: true} }, 0, 0},
+		"the first start":              {func(w *plan.State) { w.Bootstrapped = false }, 0, 0},
+		"a restore":                    {func(w *plan.State) { w.Restore = &plan.Restore{} }, 0, 0},
+		"a deletion":                   {func(w *plan.State) { w.Deleting = true }, 0, 0},
+		"hibernation begins":           {func(w *plan.State) { w.Spec.Hibernated, w.StatefulSet.Replicas = true, 0 }, 0, 1},
+		"hibernated":                   {func(w *plan.State) { w.Spec.Hibernated, w.StatefulSet.Replicas, w.Pods = true, 0, nil }, 0, 1},
+		"paused before it hibernates":  {func(w *plan.State) { w.Spec.Hibernated, w.Spec.Paused = true, true }, 1, 0},
 	} {
-		o := &observation{cluster: testCluster(), world: plan.World{
+		o := &observation{cluster: testCluster(), world: plan.State{
 			Bootstrapped: true, StatefulSet: &plan.StatefulSet{Replicas: 3}, Pods: map[int]plan.Pod{0: {}, 1: {}, 2: {}},
 		}}
 		c.change(&o.world)

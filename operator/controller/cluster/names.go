@@ -18,7 +18,7 @@ import (
 // isManaged reports whether the operator created an object for this cluster or for a previous cluster with
 // the same name. The operator must not adopt other objects, which it would modify and then delete with the
 // cluster.
-func isOurs(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
+func isManaged(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
 	if owner := metav1.GetControllerOf(o); owner != nil {
 		return owner.UID == c.UID || owner.Kind == v1alpha1.KindMetaStoreCluster && owner.Name == c.Name
 	}
@@ -28,26 +28,26 @@ func isOurs(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
 // fetchManaged gets an object that the operator manages, or nil if it does not exist. If an unmanaged object
 // has the name, its "Kind/name" is added to o.conflicts. A cache miss falls back to the API server, because
 // the caches hold only objects with the operator's labels.
-func fetchOwn[T client.Object](ctx context.Context, r *Reconciler, o *observation, kind, name string, into T) (T, error) {
-	var nothing T
+func fetchManaged[T client.Object](ctx context.Context, r *Reconciler, o *observation, kind, name string, into T) (T, error) {
+	var zero T
 	for _, reader := range []client.Reader{o.reader, r.Live} {
 		live, err := kube.Fetch(ctx, reader, o.cluster, name, into)
 		switch {
 		case err != nil:
-			return nothing, err
-		case client.Object(live) == client.Object(nothing):
+			return zero, err
+		case client.Object(live) == client.Object(zero):
 			continue
-		case isOurs(live, o.cluster):
+		case isManaged(live, o.cluster):
 			return live, nil
 		}
-		o.taken = append(o.taken, kind+"/"+name)
+		o.conflicts = append(o.conflicts, kind+"/"+name)
 		if owner := metav1.GetControllerOf(live); owner != nil && owner.Kind == v1alpha1.KindMetaStoreCluster &&
 			kind == "Service" && name == resources.ClientServiceName(o.cluster.Name) {
-			o.misleading = owner.Name
+			o.clientServiceOwner = owner.Name
 		}
-		return nothing, nil
+		return zero, nil
 	}
-	return nothing, nil
+	return zero, nil
 }
 
 // leftover returns the "Kind/name" of an object that is about to be garbage collected with a previous cluster
@@ -57,38 +57,38 @@ func (o *observation) leftover() string {
 		return ""
 	}
 	switch {
-	case o.set != nil && OfEarlier(o.set, o.cluster):
-		return setObject(o)
-	case o.settings != nil && OfEarlier(o.settings, o.cluster):
-		return settingsObject(o)
+	case o.statefulSet != nil && OwnedByPreviousCluster(o.statefulSet, o.cluster):
+		return statefulSetKey(o)
+	case o.configMap != nil && OwnedByPreviousCluster(o.configMap, o.cluster):
+		return configMapKey(o)
 	}
-	for _, ordinal := range ordinals(o.claims) {
-		if claim := o.claims[ordinal]; OfEarlier(claim, o.cluster) {
-			return "PersistentVolumeClaim/" + claim.Name
+	for _, ordinal := range ordinals(o.pvcs) {
+		if pvc := o.pvcs[ordinal]; OwnedByPreviousCluster(pvc, o.cluster) {
+			return "PersistentVolumeClaim/" + pvc.Name
 		}
 	}
 	return ""
 }
 
 // OwnedByPreviousCluster reports whether an object is owned by a previous cluster with the same name as c.
-func OfEarlier(object client.Object, c *v1alpha1.MetaStoreCluster) bool {
+func OwnedByPreviousCluster(object client.Object, c *v1alpha1.MetaStoreCluster) bool {
 	return slices.ContainsFunc(object.GetOwnerReferences(), func(r metav1.OwnerReference) bool {
 		return r.Kind == v1alpha1.KindMetaStoreCluster && r.Name == c.Name && r.UID != c.UID
 	})
 }
 
 // misroutedCondition returns the Ready condition for a cluster whose clients are routed to another cluster.
-func (o *observation) misled() metav1.Condition {
+func (o *observation) misroutedCondition() metav1.Condition {
 	return kube.False(plan.ReasonNameTaken, fmt.Sprintf(
-		"Service %s belongs to MetaStoreCluster %s, so this cluster's clients are routed there; move the data to a cluster with a different name", resources.ClientServiceName(o.cluster.Name), o.misleading))
+		"Service %s belongs to MetaStoreCluster %s, so this cluster's clients are routed there; move the data to a cluster with a different name", resources.ClientServiceName(o.cluster.Name), o.clientServiceOwner))
 }
 
 // nameConflictMessage describes the unmanaged objects whose names the operator needs, or returns "" if there
 // are none.
-func (o *observation) takenNames() string {
-	if len(o.taken) == 0 {
+func (o *observation) nameConflictMessage() string {
+	if len(o.conflicts) == 0 {
 		return ""
 	}
 	return fmt.Sprintf("%s already exists and is not managed by the operator, which needs that name for this cluster; rename the "+
-		"cluster, or the object if it is yours", strings.Join(o.taken, " and "))
+		"cluster, or the object if it is yours", strings.Join(o.conflicts, " and "))
 }

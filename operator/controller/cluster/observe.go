@@ -28,28 +28,28 @@ type observation struct {
 	reader  client.Reader
 	cluster *v1alpha1.MetaStoreCluster
 	// statefulSet and configMap are nil if they do not exist.
-	set      *appsv1.StatefulSet
-	settings *corev1.ConfigMap
-	pods     map[int]*corev1.Pod
-	claims   map[int]*corev1.PersistentVolumeClaim
+	statefulSet *appsv1.StatefulSet
+	configMap   *corev1.ConfigMap
+	pods        map[int]*corev1.Pod
+	pvcs        map[int]*corev1.PersistentVolumeClaim
 	// bootstrapRequest identifies the restore request that the members' data came from, or is empty if that
 	// is unknown. Older operators did not record it on the PVCs.
-	filledBy string
-	access   member.Access
-	view     member.View
+	bootstrapRequest string
+	access           member.Client
+	view             member.View
 	// expanded is a copy of cluster whose spec.storage.size is the size that the volumes were expanded to.
-	grown  *v1alpha1.MetaStoreCluster
-	tuning v1alpha1.EffectiveTuning
+	expanded *v1alpha1.MetaStoreCluster
+	tuning   v1alpha1.EffectiveTuning
 	// specErr is the reason why the spec is invalid, or nil.
-	invalid error
+	specErr error
 	// backups and schedules hold only the objects that reference this cluster.
 	backups   []v1alpha1.MetaStoreBackup
 	schedules []v1alpha1.MetaStoreBackupSchedule
-	tls       tlsFacts
-	auth      authFacts
-	policy    policyFacts
-	keyspaces keyspaceFacts
-	upgrade   upgradeFacts
+	tls       tlsState
+	auth      authState
+	policy    policyState
+	keyspaces keyspaceDNSState
+	upgrade   upgradeState
 	// groups is the new status.groups, or nil if the operator does not manage the Raft groups.
 	groups *v1alpha1.GroupsStatus
 	// modes holds the TLS modes that the pod template should have now.
@@ -58,48 +58,48 @@ type observation struct {
 	domains []string
 	// toApply holds the missing or out-of-date objects by "Kind/name", and applyOrder is the order to apply
 	// them in.
-	wanted map[string]client.Object
-	order  []string
+	toApply    map[string]client.Object
+	applyOrder []string
 	// secretOwners holds the owner references of the operator's existing Secrets, by Secret name.
-	owners map[string][]metav1.OwnerReference
+	secretOwners map[string][]metav1.OwnerReference
 	// conflicts lists, as "Kind/name", the unmanaged objects whose names the operator needs.
-	taken []string
+	conflicts []string
 	// clientServiceOwner is the name of another MetaStoreCluster that owns the Service with this cluster's
 	// client Service name, or empty.
-	misleading string
+	clientServiceOwner string
 	// contested has one message for each object that the operator is temporarily not applying, because
 	// someone else keeps reverting its changes.
 	contested []string
-	world     plan.World
+	world     plan.State
 }
 
 func (r *Reconciler) newObservation(reader client.Reader, cluster *v1alpha1.MetaStoreCluster) *observation {
-	return &observation{now: r.Now(), reader: reader, cluster: cluster, wanted: map[string]client.Object{}, owners: map[string][]metav1.OwnerReference{}}
+	return &observation{now: r.Now(), reader: reader, cluster: cluster, toApply: map[string]client.Object{}, secretOwners: map[string][]metav1.OwnerReference{}}
 }
 
 func (r *Reconciler) observe(ctx context.Context, reader client.Reader, cluster *v1alpha1.MetaStoreCluster) (*observation, error) {
 	o := r.newObservation(reader, cluster)
 	var err error
-	if o.set, err = fetchOwn(ctx, r, o, "StatefulSet", resources.SetName(cluster.Name), &appsv1.StatefulSet{}); err != nil {
+	if o.statefulSet, err = fetchManaged(ctx, r, o, "StatefulSet", resources.StatefulSetName(cluster.Name), &appsv1.StatefulSet{}); err != nil {
 		return nil, err
 	}
-	if o.settings, err = fetchOwn(ctx, r, o, "ConfigMap", resources.MembersName(cluster.Name), &corev1.ConfigMap{}); err != nil {
+	if o.configMap, err = fetchManaged(ctx, r, o, "ConfigMap", resources.ConfigMapName(cluster.Name), &corev1.ConfigMap{}); err != nil {
 		return nil, err
 	}
 	if err := r.observePods(ctx, o); err != nil {
 		return nil, err
 	}
-	if err := r.observeClaims(ctx, o); err != nil {
+	if err := r.observePVCs(ctx, o); err != nil {
 		return nil, err
 	}
 	if err := r.observeBackups(ctx, o); err != nil {
 		return nil, err
 	}
-	o.grown = o.withGrownVolumes()
-	o.tuning, o.invalid = tuning.Derive(&o.grown.Spec)
-	o.invalid = cmp.Or(sanitize.Err(cluster), o.invalid)
-	if had := cluster.Status.EffectiveTuning; had != nil {
-		o.tuning.QuotaBackendBytes = tuning.Keep(&o.grown.Spec, had.QuotaBackendBytes, o.tuning.QuotaBackendBytes)
+	o.expanded = o.withExpandedSize()
+	o.tuning, o.specErr = tuning.Derive(&o.expanded.Spec)
+	o.specErr = cmp.Or(sanitize.Err(cluster), o.specErr)
+	if previous := cluster.Status.EffectiveTuning; previous != nil {
+		o.tuning.QuotaBackendBytes = tuning.PreserveQuota(&o.expanded.Spec, previous.QuotaBackendBytes, o.tuning.QuotaBackendBytes)
 	}
 	if err := r.observeTLS(ctx, o); err != nil {
 		return nil, err
@@ -112,9 +112,9 @@ func (r *Reconciler) observe(ctx context.Context, reader client.Reader, cluster 
 		return nil, err
 	}
 	o.access = r.Members(cluster, credentials)
-	o.view = o.access.Look(ctx, o.endpoints())
-	r.keepPassword(o)
-	if err := r.makeWorld(ctx, o); err != nil {
+	o.view = o.access.Observe(ctx, o.endpoints())
+	r.syncStoredPassword(o)
+	if err := r.buildState(ctx, o); err != nil {
 		return nil, err
 	}
 	return o, nil
@@ -122,7 +122,7 @@ func (r *Reconciler) observe(ctx context.Context, reader client.Reader, cluster 
 
 func (r *Reconciler) observePods(ctx context.Context, o *observation) error {
 	list := &corev1.PodList{}
-	if err := o.reader.List(ctx, list, ofMembers(client.ObjectKeyFromObject(o.cluster))...); err != nil {
+	if err := o.reader.List(ctx, list, memberListOptions(client.ObjectKeyFromObject(o.cluster))...); err != nil {
 		return fmt.Errorf("list pods: %w", err)
 	}
 	o.pods = map[int]*corev1.Pod{}
@@ -134,26 +134,26 @@ func (r *Reconciler) observePods(ctx context.Context, o *observation) error {
 	return nil
 }
 
-func (r *Reconciler) observeClaims(ctx context.Context, o *observation) (err error) {
-	o.claims, err = MemberClaims(ctx, o.reader, r.Live, client.ObjectKeyFromObject(o.cluster), o.mostMembers(), o.pods)
+func (r *Reconciler) observePVCs(ctx context.Context, o *observation) (err error) {
+	o.pvcs, err = MemberPVCs(ctx, o.reader, r.Live, client.ObjectKeyFromObject(o.cluster), o.maxRecentMembers(), o.pods)
 	return err
 }
 
 // maxRecentMembers returns an upper bound on the number of members that the cluster had recently. A
 // hibernated cluster has no pods or replicas, but its ConfigMap still lists all members. Without pods and
 // ConfigMap, the bound is MaxMembers.
-func (o *observation) mostMembers() int {
-	if len(o.pods) == 0 && o.settings == nil {
+func (o *observation) maxRecentMembers() int {
+	if len(o.pods) == 0 && o.configMap == nil {
 		return MaxMembers
 	}
 	n := int(o.cluster.Spec.Replicas)
-	if o.set != nil {
-		n = max(n, int(replicasOf(o.set)))
+	if o.statefulSet != nil {
+		n = max(n, int(replicasOf(o.statefulSet)))
 	}
 	for ordinal := range o.pods {
 		n = max(n, ordinal+1)
 	}
-	for _, e := range o.writtenEntries() {
+	for _, e := range o.existingMemberConfigs() {
 		n = max(n, e.Ordinal+1)
 	}
 	for _, m := range o.cluster.Status.Members {
@@ -165,7 +165,7 @@ func (o *observation) mostMembers() int {
 }
 
 // memberListOptions selects the pods and PVCs of a cluster's members.
-func ofMembers(cluster client.ObjectKey) []client.ListOption {
+func memberListOptions(cluster client.ObjectKey) []client.ListOption {
 	return []client.ListOption{client.InNamespace(cluster.Namespace), client.MatchingLabels(resources.SelectorLabels(cluster.Name))}
 }
 
@@ -174,17 +174,17 @@ func ofMembers(cluster client.ObjectKey) []client.ListOption {
 // deleted.
 func (o *observation) endpoints() []string {
 	var out []string
-	if o.set != nil {
-		if owner := metav1.GetControllerOf(o.set); owner != nil && owner.UID != o.cluster.UID {
+	if o.statefulSet != nil {
+		if owner := metav1.GetControllerOf(o.statefulSet); owner != nil && owner.UID != o.cluster.UID {
 			return nil
 		}
 	}
 	for _, ordinal := range ordinals(o.pods) {
 		p := o.pods[ordinal]
-		if o.set == nil && o.cluster.Status.ClusterID == "" && metav1.GetControllerOf(p) != nil {
+		if o.statefulSet == nil && o.cluster.Status.ClusterID == "" && metav1.GetControllerOf(p) != nil {
 			continue
 		}
-		if p.Status.PodIP != "" && running(p) {
+		if p.Status.PodIP != "" && serverRunning(p) {
 			out = append(out, o.clientURL(ordinal))
 		}
 	}

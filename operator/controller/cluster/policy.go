@@ -19,79 +19,79 @@ const reasonPolicyMissing = "NetworkPolicyMissing"
 
 // policyState is the observed state of the NetworkPolicy that protects the members' peer port. The cluster
 // works without the policy, so its problems block nothing else.
-type policyFacts struct {
+type policyState struct {
 	// toApply is set if the policy is missing or out of date.
-	missing *networkingv1.NetworkPolicy
+	toApply *networkingv1.NetworkPolicy
 	// toDelete is set if the policy exists but the spec no longer requests one.
-	unwanted *networkingv1.NetworkPolicy
-	complaints
+	toDelete *networkingv1.NetworkPolicy
+	firstProblem
 }
 
 // diffPolicy determines whether the NetworkPolicy must be applied or deleted.
-func (r *Reconciler) comparePolicy(ctx context.Context, o *observation) {
+func (r *Reconciler) diffPolicy(ctx context.Context, o *observation) {
 	name := resources.PeerPolicyName(o.cluster.Name)
 	live, err := r.findPolicy(ctx, o.cluster, name)
 	switch {
 	case apierrors.IsForbidden(err):
-		o.policy.complain("the operator is not permitted to read NetworkPolicies, so it cannot restrict access to peer port %d; "+
+		o.policy.reportProblem("the operator is not permitted to read NetworkPolicies, so it cannot restrict access to peer port %d; "+
 			"upgrade the operator's RBAC role", resources.PeerPort)
 		return
 	case err != nil: // the next reconcile retries
-		o.policy.complain("cannot read NetworkPolicy %s: %v", name, err)
+		o.policy.reportProblem("cannot read NetworkPolicy %s: %v", name, err)
 		return
 	case o.cluster.Spec.NetworkPolicy == nil:
 		if live != nil && metav1.IsControlledBy(live, o.cluster) {
-			o.policy.unwanted = live
+			o.policy.toDelete = live
 		}
 		return
-	case live != nil && !isOurs(live, o.cluster):
-		o.policy.complain("NetworkPolicy %s already exists and is not managed by the operator, which needs that name to restrict "+
+	case live != nil && !isManaged(live, o.cluster):
+		o.policy.reportProblem("NetworkPolicy %s already exists and is not managed by the operator, which needs that name to restrict "+
 			"access to peer port %d; recreate your policy under another name and delete this one", name, resources.PeerPort)
 		return
 	}
-	wanted, contested := kube.Stamp(r.builder(o).PeerPolicy()), len(o.contested)
-	if r.differsNow(o, policyObject(o), wanted, live) {
-		o.policy.missing = wanted
+	desired, contested := kube.WithAppliedHash(r.builder(o).PeerPolicy()), len(o.contested)
+	if r.needsApply(o, policyKey(o), desired, live) {
+		o.policy.toApply = desired
 	}
 	if len(o.contested) > contested {
-		o.policy.complain("%s", o.contested[contested])
+		o.policy.reportProblem("%s", o.contested[contested])
 	}
 }
 
-func policyObject(o *observation) string {
+func policyKey(o *observation) string {
 	return "NetworkPolicy/" + resources.PeerPolicyName(o.cluster.Name)
 }
 
 // reconcilePolicy applies or deletes the NetworkPolicy. This is not a planner step, because the planner
 // retries a failed step before it continues, and a broken admission webhook for NetworkPolicies must not
 // block the cluster. A failure is only recorded for the NetworkPolicyReady condition.
-func (r *Reconciler) changePolicy(ctx context.Context, o *observation) {
+func (r *Reconciler) reconcilePolicy(ctx context.Context, o *observation) {
 	p := &o.policy
 	if o.world.Deleting || o.world.Spec.Paused {
 		return
 	}
-	if p.unwanted != nil {
-		if err := kube.DeleteObserved(ctx, r.Client, p.unwanted); err != nil && !kube.IsOutdated(err) {
+	if p.toDelete != nil {
+		if err := kube.DeleteObserved(ctx, r.Client, p.toDelete); err != nil && !kube.IsStale(err) {
 			r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", "DeleteObject", "cannot delete the NetworkPolicy, which the spec "+
 				"no longer requests: %v", err)
 		}
 		return
 	}
-	if p.missing == nil {
+	if p.toApply == nil {
 		return
 	}
-	switch err := r.applyDiffering(ctx, o, policyObject(o), p.missing, ""); {
+	switch err := r.applyAndTrack(ctx, o, policyKey(o), p.toApply, ""); {
 	case err == nil:
-		p.missing = nil
-	case !kube.IsOutdated(err): // after a conflict, the next reconcile retries
-		p.complain("cannot restrict access to peer port %d: %v", resources.PeerPort, err)
+		p.toApply = nil
+	case !kube.IsStale(err): // after a conflict, the next reconcile retries
+		p.reportProblem("cannot restrict access to peer port %d: %v", resources.PeerPort, err)
 	}
 }
 
 // findPolicy returns the named NetworkPolicy, or nil if it does not exist. The cache holds only policies with
 // the operator's label, so if the spec requests a policy, a cache miss falls back to the API server.
 func (r *Reconciler) findPolicy(ctx context.Context, c *v1alpha1.MetaStoreCluster, name string) (*networkingv1.NetworkPolicy, error) {
-	policies := r.late.Reader(ctx, &networkingv1.NetworkPolicy{}, r.Live)
+	policies := r.optionalCache.Reader(ctx, &networkingv1.NetworkPolicy{}, r.Live)
 	p, err := kube.Fetch(ctx, policies, c, name, &networkingv1.NetworkPolicy{})
 	if p != nil || err != nil || c.Spec.NetworkPolicy == nil {
 		return p, err
@@ -105,9 +105,9 @@ func (o *observation) policyReady() (c metav1.Condition, ok bool) {
 	switch {
 	case o.cluster.Spec.NetworkPolicy == nil:
 		return c, false
-	case o.policy.trouble != "":
-		return kube.False(reasonPolicyMissing, o.policy.trouble), true
-	case o.policy.missing != nil:
+	case o.policy.problem != "":
+		return kube.False(reasonPolicyMissing, o.policy.problem), true
+	case o.policy.toApply != nil:
 		return kube.False("NetworkPolicyDiffers", "the NetworkPolicy is missing or out of date"), true
 	}
 	return kube.True("NetworkPolicyExists", fmt.Sprintf("a NetworkPolicy exists for port %d", resources.PeerPort)), true

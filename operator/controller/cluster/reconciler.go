@@ -69,7 +69,7 @@ type Reconciler struct {
 	// be deleted.
 	Live client.Reader
 	// Members returns a client for the members of a cluster.
-	Members func(*v1alpha1.MetaStoreCluster, member.Credentials) member.Access
+	Members func(*v1alpha1.MetaStoreCluster, member.Credentials) member.Client
 	// Certificates holds the lifetimes of the certificates that the operator issues.
 	Certificates pki.Lifetimes
 	// Domain is the Kubernetes cluster domain, the suffix of the DNS names in certificates.
@@ -83,29 +83,29 @@ type Reconciler struct {
 	// Architectures are the node architectures that ServerImage supports; see
 	// resources.Architectures.
 	Architectures []string
-	// Users determines who assigns the user and group IDs of pods.
-	Users  resources.Users
-	Limits plan.Limits
-	Pace   kube.Pace
+	// UIDPolicy determines who assigns the user and group IDs of pods.
+	UIDPolicy resources.UIDPolicy
+	Limits    plan.Limits
+	Requeue   kube.RequeueIntervals
 	// Now returns the current time.
 	Now func() time.Time
 	// Concurrency is the maximum number of concurrent reconciles. If members do not respond, a reconcile
 	// blocks until the status request times out.
 	Concurrency int
 
-	contests kube.Contests
-	groups   groupWorks
+	contests  kube.ApplyBackoff
+	balancers balancers
 	// lateCache caches NetworkPolicies and the objects that keyspace DNS names depend on. It is nil without a
 	// manager.
-	late *kube.LateCache
+	optionalCache *kube.OptionalCache
 }
 
 // SetupWithManager registers the reconciler and its watches with mgr.
 func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
-	r.Events = kube.ShortenNotes(r.Events)
+	r.Events = kube.TruncateNotes(r.Events)
 	policies, endpoints := &networkingv1.NetworkPolicy{}, &discoveryv1.EndpointSlice{}
 	var err error
-	if r.late, err = kube.NewLateCache(mgr, r.Namespace, policies, endpoints); err != nil {
+	if r.optionalCache, err = kube.NewOptionalCache(mgr, r.Namespace, policies, endpoints); err != nil {
 		return err
 	}
 	return ctrl.NewControllerManagedBy(mgr).
@@ -119,11 +119,11 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 		Watches(&corev1.Pod{}, handler.EnqueueRequestsFromMapFunc(clusterOf)).
 		Watches(&corev1.PersistentVolumeClaim{}, handler.EnqueueRequestsFromMapFunc(clusterOf)).
 		// Only the metadata of Secrets is cached, never their data.
-		WatchesMetadata(&corev1.Secret{}, handler.EnqueueRequestsFromMapFunc(r.clustersReading)).
-		WatchesRawSource(r.late.Source(policies, clusterOf)).
-		WatchesRawSource(r.late.Source(endpoints, clusterOf)).
-		WatchesRawSource(r.late.Source(&v1alpha1.MetaStoreKeyspace{}, clusterOfKeyspace, predicate.GenerationChangedPredicate{})).
-		WithOptions(r.Pace.Options(r.Concurrency)).
+		WatchesMetadata(&corev1.Secret{}, handler.EnqueueRequestsFromMapFunc(r.clustersForSecret)).
+		WatchesRawSource(r.optionalCache.Source(policies, clusterOf)).
+		WatchesRawSource(r.optionalCache.Source(endpoints, clusterOf)).
+		WatchesRawSource(r.optionalCache.Source(&v1alpha1.MetaStoreKeyspace{}, clusterOfKeyspace, predicate.GenerationChangedPredicate{})).
+		WithOptions(r.Requeue.Options(r.Concurrency)).
 		Complete(r)
 }
 
@@ -133,12 +133,12 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	if err := r.Client.Get(ctx, req.NamespacedName, cluster); err != nil {
 		forgetMetrics(req.Namespace, req.Name)
 		r.contests.Forget(req.NamespacedName)
-		r.groups.forget(req.NamespacedName)
+		r.balancers.forget(req.NamespacedName)
 		if client.IgnoreNotFound(err) != nil {
 			return ctrl.Result{}, err
 		}
-		if err = errors.Join(r.releasePods(ctx, req.NamespacedName), r.releaseClaims(ctx, req.NamespacedName)); transient(err) {
-			return ctrl.Result{RequeueAfter: r.Pace.Busy}, nil
+		if err = errors.Join(r.releasePods(ctx, req.NamespacedName), r.releasePVCs(ctx, req.NamespacedName)); isTransient(err) {
+			return ctrl.Result{RequeueAfter: r.Requeue.Waiting}, nil
 		}
 		return ctrl.Result{}, err
 	}
@@ -147,7 +147,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		return ctrl.Result{}, fmt.Errorf("observe: %w", err)
 	}
 	d := plan.Next(o.world)
-	if d.Step.EndsPodOrData() { // the caches may be stale, so plan again from uncached reads
+	if d.Step.IsDestructive() { // the caches may be stale, so plan again from uncached reads
 		if err := r.Live.Get(ctx, req.NamespacedName, cluster); err != nil {
 			return ctrl.Result{}, client.IgnoreNotFound(err)
 		}
@@ -160,38 +160,38 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	if errors.Is(actErr, member.ErrNotReady) && d.ReasonIfFailed == "" { // other steps have their own retry rules
 		d, actErr = o.world.Postpone(d, actErr.Error()), nil
 	}
-	r.retainAuthority(ctx, o)
-	r.changePolicy(ctx, o)
-	r.changeKeyspaces(ctx, o)
+	r.retainCA(ctx, o)
+	r.reconcilePolicy(ctx, o)
+	r.reconcileKeyspaceDNS(ctx, o)
 	o.upgrade = r.finishUpgrade(ctx, o, d)
-	r.changeGroups(ctx, o, d)
-	if err := r.report(ctx, o, d, actErr); err != nil {
+	r.reconcileGroups(ctx, o, d)
+	if err := r.updateStatus(ctx, o, d, actErr); err != nil {
 		return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 	}
-	return r.again(o, d, actErr)
+	return r.requeue(o, d, actErr)
 }
 
 // requeue returns the result that schedules the next reconcile.
-func (r *Reconciler) again(o *observation, d plan.Decision, actErr error) (ctrl.Result, error) {
+func (r *Reconciler) requeue(o *observation, d plan.Decision, actErr error) (ctrl.Result, error) {
 	switch {
-	case transient(actErr):
-		return ctrl.Result{RequeueAfter: r.Pace.Busy}, nil
+	case isTransient(actErr):
+		return ctrl.Result{RequeueAfter: r.Requeue.Waiting}, nil
 	case actErr != nil:
 		return ctrl.Result{}, actErr
 	case d.Step.Action != plan.Nothing:
-		return ctrl.Result{RequeueAfter: r.Pace.Step}, nil
+		return ctrl.Result{RequeueAfter: r.Requeue.AfterStep}, nil
 	case d.Reason == plan.ReasonDeleting:
 		return ctrl.Result{}, nil
 	case d.Waiting() && !d.Overdue(o.now):
-		return ctrl.Result{RequeueAfter: min(r.Pace.Busy, max(r.Pace.Step, d.Deadline.Sub(o.now)))}, nil
-	case d.Waiting(), o.groupsMove():
-		return ctrl.Result{RequeueAfter: r.Pace.Busy}, nil
+		return ctrl.Result{RequeueAfter: min(r.Requeue.Waiting, max(r.Requeue.AfterStep, d.Deadline.Sub(o.now)))}, nil
+	case d.Waiting(), o.groupChangePending():
+		return ctrl.Result{RequeueAfter: r.Requeue.Waiting}, nil
 	}
-	return ctrl.Result{RequeueAfter: r.Pace.Steady}, nil
+	return ctrl.Result{RequeueAfter: r.Requeue.Idle}, nil
 }
 
 // isTransient reports whether an action failed only because an object changed after it was observed, or
 // because the members are not ready yet. The next reconcile retries, and the failure is not reported.
-func transient(err error) bool {
-	return kube.IsOutdated(err) || errors.Is(err, member.ErrNotReady)
+func isTransient(err error) bool {
+	return kube.IsStale(err) || errors.Is(err, member.ErrNotReady)
 }

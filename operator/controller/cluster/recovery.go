@@ -21,16 +21,16 @@ import (
 const annotationRecovery = "metastore.io/recovery"
 
 // IsRecovering reports whether a quorum recovery from the data on a PVC is in progress.
-func IsRecovering(claim *corev1.PersistentVolumeClaim) bool {
-	return claim.Annotations[annotationRecovery] != ""
+func IsRecovering(pvc *corev1.PersistentVolumeClaim) bool {
+	return pvc.Annotations[annotationRecovery] != ""
 }
 
 // fillRecoveryState adds the state needed for a quorum recovery to the planner's input.
-func (o *observation) recoveryFacts() {
+func (o *observation) fillRecoveryState() {
 	w := &o.world
-	requests := o.requests()
-	w.RecoveryAllowed, w.NextPermission = RecoveryAllowed(o.cluster, requests), NextPermission(o.cluster, requests)
-	w.PermissionUsed = slices.Contains(requests, PermissionRequest(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum]))
+	requests := o.completedRequests()
+	w.RecoveryApproved, w.NextApproval = RecoveryApproved(o.cluster, requests), NextApproval(o.cluster, requests)
+	w.ApprovalUsed = slices.Contains(requests, ApprovalRequest(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum]))
 	w.Survivors = map[int]plan.Survivor{}
 	for ordinal := range o.pods {
 		s, ok := o.status(ordinal)
@@ -39,30 +39,30 @@ func (o *observation) recoveryFacts() {
 			continue
 		}
 		survivor := plan.Survivor{
-			Member: plan.MemberID(s.ID), LogTerm: s.LogTerm, LogIndex: s.LogIndex, Committed: s.RaftIndex,
+			Member: plan.MemberID(s.ID), LogTerm: s.LogTerm, LogIndex: s.LogIndex, CommitIndex: s.RaftIndex,
 		}
-		if s.OtherLogs != nil {
+		if s.GroupLogs != nil {
 			survivor.OtherLogs = map[int]plan.LogEnd{}
 		}
-		for group, end := range s.OtherLogs {
+		for group, end := range s.GroupLogs {
 			survivor.OtherLogs[group] = plan.LogEnd(end)
 		}
 		w.Survivors[ordinal] = survivor
 	}
-	if ordinal, r := o.begunRecovery(); r != nil {
-		w.Recovery = &plan.Recovery{Ordinal: ordinal, Word: r.Word}
+	if ordinal, r := o.activeRecovery(); r != nil {
+		w.Recovery = &plan.Recovery{Ordinal: ordinal, ID: r.Word}
 	}
-	for _, e := range o.writtenEntries() {
-		if e.RecoveryWord != "" {
-			w.SettingsRecovery = e.RecoveryWord
+	for _, e := range o.existingMemberConfigs() {
+		if e.RecoveryID != "" {
+			w.ConfiguredRecoveryID = e.RecoveryID
 		}
 	}
 }
 
 // activeRecovery reads the recovery in progress from the survivor's PVC. r is nil if there is none.
-func (o *observation) begunRecovery() (ordinal int, r *v1alpha1.RecoveryStatus) {
-	for _, ordinal := range ordinals(o.claims) {
-		text, ok := o.claims[ordinal].Annotations[annotationRecovery]
+func (o *observation) activeRecovery() (ordinal int, r *v1alpha1.RecoveryStatus) {
+	for _, ordinal := range ordinals(o.pvcs) {
+		text, ok := o.pvcs[ordinal].Annotations[annotationRecovery]
 		if !ok {
 			continue
 		}
@@ -81,8 +81,8 @@ func (o *observation) lostQuorumStatus() *v1alpha1.LostQuorumStatus {
 	if reason := o.available().Reason; reason != plan.ReasonQuorumLost && reason != plan.ReasonDataLost {
 		return nil
 	}
-	r := o.world.Remains()
-	s := &v1alpha1.LostQuorumStatus{Members: int32(r.Members), Lost: int32(r.Lost), Silent: int32(r.Silent)}
+	r := o.world.AssessQuorumLoss()
+	s := &v1alpha1.LostQuorumStatus{Members: int32(r.Members), Lost: int32(r.Lost), Silent: int32(r.Unresponsive)}
 	if r.Survivor >= 0 {
 		s.Survivor = resources.PodName(o.cluster.Name, r.Survivor)
 	}
@@ -91,7 +91,7 @@ func (o *observation) lostQuorumStatus() *v1alpha1.LostQuorumStatus {
 
 // recoveryStatus returns the recovery in progress, or else the previous one.
 func (o *observation) recoveryStatus() *v1alpha1.RecoveryStatus {
-	if _, r := o.begunRecovery(); r != nil {
+	if _, r := o.activeRecovery(); r != nil {
 		return r
 	}
 	return o.cluster.Status.Recovery.DeepCopy()
@@ -102,16 +102,16 @@ func (o *observation) recoveryStatus() *v1alpha1.RecoveryStatus {
 func (o *observation) survivorPatch(s plan.Step) (map[string]any, error) {
 	survivor := o.world.Survivors[s.Ordinal]
 	r := v1alpha1.RecoveryStatus{
-		Survivor: resources.PodName(o.cluster.Name, s.Ordinal), Word: survivor.RecoveryWord(),
+		Survivor: resources.PodName(o.cluster.Name, s.Ordinal), Word: survivor.RecoveryID(),
 		AllowedBy: "Spec", StartedAt: metav1.NewTime(o.now.Truncate(1e9)),
 	}
-	if o.world.RecoveryAllowed {
+	if o.world.RecoveryApproved {
 		r.AllowedBy = "Annotation"
 	}
 	for _, c := range plan.Candidates(o.world) {
 		r.Candidates = append(r.Candidates, v1alpha1.RecoveryCandidate{
-			Member: resources.PodName(o.cluster.Name, c.Ordinal), Answers: c.Answers, Finding: c.Finding,
-			LogTerm: int64(c.LogTerm), LogIndex: int64(c.LogIndex), CommittedIndex: int64(c.Committed),
+			Member: resources.PodName(o.cluster.Name, c.Ordinal), Answers: c.Responsive, Finding: c.LossReason,
+			LogTerm: int64(c.LogTerm), LogIndex: int64(c.LogIndex), CommittedIndex: int64(c.CommitIndex),
 		})
 	}
 	text, err := json.Marshal(r)
@@ -125,14 +125,14 @@ func (o *observation) survivorPatch(s plan.Step) (map[string]any, error) {
 // tool may restore the annotation, so its value is first recorded as used on the PVC of a responding member,
 // and later copied to the other PVCs. Apart from finalizers and the status, this annotation is the only part
 // of a MetaStoreCluster that the operator modifies.
-func (r *Reconciler) dropConfirmation(ctx context.Context, o *observation) error {
+func (r *Reconciler) dropApproval(ctx context.Context, o *observation) error {
 	i := slices.IndexFunc(o.world.Members, func(m plan.Member) bool {
-		return m.Answers && o.claims[m.Ordinal] != nil && !o.world.Volumes[m.Ordinal].Terminating
+		return m.Responsive && o.pvcs[m.Ordinal] != nil && !o.world.Volumes[m.Ordinal].Terminating
 	})
 	if i >= 0 {
 		annotations := map[string]any{}
-		NoteRequests(annotations, append(o.requests(), PermissionRequest(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum])))
-		if err := r.patchClaim(ctx, o.claims[o.world.Members[i].Ordinal], map[string]any{"metadata": map[string]any{"annotations": annotations}}); err != nil {
+		RecordRequests(annotations, append(o.completedRequests(), ApprovalRequest(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum])))
+		if err := r.patchPVC(ctx, o.pvcs[o.world.Members[i].Ordinal], map[string]any{"metadata": map[string]any{"annotations": annotations}}); err != nil {
 			return err
 		}
 	}

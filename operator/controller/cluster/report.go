@@ -22,7 +22,7 @@ import (
 
 // updateStatus computes the status from the observation, the decision and the result of the step, and writes
 // it if it has changed.
-func (r *Reconciler) report(ctx context.Context, o *observation, d plan.Decision, actErr error) error {
+func (r *Reconciler) updateStatus(ctx context.Context, o *observation, d plan.Decision, actErr error) error {
 	updated := o.cluster.DeepCopy()
 	updated.Status = r.newStatus(o, d, actErr)
 	updated.Status.DefaultImage = r.nextDefaultImage(o)
@@ -34,29 +34,29 @@ func (r *Reconciler) report(ctx context.Context, o *observation, d plan.Decision
 		return nil
 	}
 	r.announceReady(o, updated)
-	r.warn(o, updated)
-	r.warnOfKeyspaces(o, updated)
+	r.emitWarnings(o, updated)
+	r.emitKeyspaceWarnings(o, updated)
 	err := r.Client.Status().Patch(ctx, updated, client.MergeFrom(o.cluster), client.FieldOwner(resources.FieldManager))
 	return client.IgnoreNotFound(err)
 }
 
 // emitWarnings emits a warning event when a cluster becomes stalled, when its quota is lowered below the
 // spec's, and when its NetworkPolicy needs manual intervention.
-func (r *Reconciler) warn(o *observation, updated *v1alpha1.MetaStoreCluster) {
-	was := meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionStalled)
-	is := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionStalled)
-	if is != nil && (was == nil || was.Reason != is.Reason) {
-		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, is.Reason, "Stalled", "%s", is.Message)
+func (r *Reconciler) emitWarnings(o *observation, updated *v1alpha1.MetaStoreCluster) {
+	previous := meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionStalled)
+	current := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionStalled)
+	if current != nil && (previous == nil || previous.Reason != current.Reason) {
+		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "Stalled", "%s", current.Message)
 	}
-	was = meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionConfigValid)
-	is = meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionConfigValid)
-	if is.Reason == reasonQuotaLowered && (was == nil || was.Reason != is.Reason) {
-		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, is.Reason, "Derive", "%s", is.Message)
+	previous = meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionConfigValid)
+	current = meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionConfigValid)
+	if current.Reason == reasonQuotaLowered && (previous == nil || previous.Reason != current.Reason) {
+		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "Derive", "%s", current.Message)
 	}
-	was = meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionNetworkPolicyReady)
-	is = meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionNetworkPolicyReady)
-	if is != nil && is.Reason == reasonPolicyMissing && (was == nil || was.Reason != is.Reason) {
-		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, is.Reason, "ApplyObject", "%s", is.Message)
+	previous = meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionNetworkPolicyReady)
+	current = meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionNetworkPolicyReady)
+	if current != nil && current.Reason == reasonPolicyMissing && (previous == nil || previous.Reason != current.Reason) {
+		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "ApplyObject", "%s", current.Message)
 	}
 }
 
@@ -80,14 +80,14 @@ func (r *Reconciler) newStatus(o *observation, d plan.Decision, actErr error) v1
 		LastBackup:         o.lastBackup(),
 		Groups:             o.groups,
 	}
-	if o.invalid == nil {
+	if o.specErr == nil {
 		s.EffectiveTuning = o.tuning.DeepCopy()
 		s.EffectiveTuning.ConfirmedBy, _ = o.confirmedTuning()
 	}
-	if o.world.ListKnown { // without quorum, no client has seen the revision that a member reports
+	if o.world.MembershipKnown { // without quorum, no client has seen the revision that a member reports
 		s.Revision = max(s.Revision, o.world.Revision)
 	}
-	if o.world.ListKnown {
+	if o.world.MembershipKnown {
 		s.ClusterID = formatID(o.world.ClusterID)
 	}
 	for _, m := range s.Members {
@@ -101,7 +101,7 @@ func (r *Reconciler) newStatus(o *observation, d plan.Decision, actErr error) v1
 	if actErr == nil {
 		s.ObservedGeneration = o.cluster.Generation
 	}
-	if transient(actErr) {
+	if isTransient(actErr) {
 		actErr = nil // the next reconcile retries
 	}
 	s.Conditions = r.conditions(o, d, actErr)
@@ -154,7 +154,7 @@ func (o *observation) memberStatuses() []v1alpha1.MemberStatus {
 		}
 		rows[m.Ordinal] = row
 	}
-	committed := o.committed()
+	committed := o.commitIndex()
 	out := make([]v1alpha1.MemberStatus, 0, len(rows))
 	for _, ordinal := range ordinals(rows) {
 		row := rows[ordinal]
@@ -172,7 +172,7 @@ func role(m plan.Member) v1alpha1.MemberRole {
 	switch {
 	case m.Learner:
 		return v1alpha1.RoleLearner
-	case !m.Answers:
+	case !m.Responsive:
 		return v1alpha1.RoleUnknown
 	case m.Leader:
 		return v1alpha1.RoleLeader
@@ -183,7 +183,7 @@ func role(m plan.Member) v1alpha1.MemberRole {
 func (o *observation) health(m plan.Member) v1alpha1.Health {
 	p, ok := o.world.Pods[m.Ordinal]
 	switch {
-	case m.Answers && p.Ready:
+	case m.Responsive && p.Ready:
 		return v1alpha1.HealthTrue
 	case ok && p.Ready:
 		return v1alpha1.HealthUnknown // the kubelet can reach the member, but the operator cannot
@@ -197,7 +197,7 @@ func (o *observation) operationStatus(d plan.Decision, actErr error) *v1alpha1.O
 	if d.Operation == "" {
 		return nil
 	}
-	if actErr != nil && d.ReasonIfFailed != "" && !errors.Is(actErr, member.ErrNoRoom) {
+	if actErr != nil && d.ReasonIfFailed != "" && !errors.Is(actErr, member.ErrVolumeFull) {
 		d.Reason = d.ReasonIfFailed
 	}
 	s := &v1alpha1.OperationStatus{Type: d.Operation, Step: d.Reason, Reason: d.Message}
@@ -219,13 +219,13 @@ func (o *observation) operationStatus(d plan.Decision, actErr error) *v1alpha1.O
 
 // stalledReason reports whether and why the cluster needs manual intervention: a wait is overdue, part of the
 // spec cannot be applied, or the API server rejects a step.
-func (o *observation) stalledBy(d plan.Decision, actErr error) (reason, message string, ok bool) {
+func (o *observation) stalledReason(d plan.Decision, actErr error) (reason, message string, ok bool) {
 	var status apierrors.APIStatus
 	d.Blocked = slices.DeleteFunc(slices.Clone(d.Blocked), func(b plan.Blocked) bool { return o.now.Before(b.ExpectedUntil) })
 	switch {
 	case actErr != nil && (apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)) && errors.As(actErr, &status):
 		return "ActionRefused", fmt.Sprintf("%s; the API server rejected this step: %s", d.Message, status.Status().Message), true
-	case len(d.Blocked) > 0 && d.Blocked[0].Hinders:
+	case len(d.Blocked) > 0 && d.Blocked[0].BlocksProgress:
 		return d.Blocked[0].Reason, d.Blocked[0].Message, true
 	case d.Overdue(o.now):
 		return d.Reason, d.Message, true

@@ -23,7 +23,7 @@ func TestOperationOfAFailedStep(t *testing.T) {
 	}{
 		{nil, "Done"},
 		{errors.New("the connection was lost"), "Announced"},
-		{fmt.Errorf("defragment: %w", member.ErrNoRoom), "Done"},
+		{fmt.Errorf("defragment: %w", member.ErrVolumeFull), "Done"},
 	} {
 		o := &observation{cluster: testCluster(), now: announced.Add(time.Minute)}
 		o.cluster.Status.Operation = &v1alpha1.OperationStatus{Type: d.Operation, Member: "x-0", Step: "Announced", StartedAt: &announced}

@@ -26,18 +26,20 @@ const maxRequests = 100
 // CompletedRequests merges the completed requests recorded on the PVCs of a cluster, oldest first. One PVC
 // may have dropped old entries that another still lists. A MetaStoreKeyspace has no PVCs and carries the
 // annotation itself.
-func Requests[T metav1.Object](claims ...T) []string { return listed(annotationRequests, claims...) }
+func CompletedRequests[T metav1.Object](objects ...T) []string {
+	return mergeAnnotationLists(annotationRequests, objects...)
+}
 
-func listed[T metav1.Object](annotation string, claims ...T) []string {
+func mergeAnnotationLists[T metav1.Object](annotation string, objects ...T) []string {
 	var out []string
-	for _, c := range claims {
+	for _, c := range objects {
 		next := 0
-		for _, word := range strings.Fields(c.GetAnnotations()[annotation]) {
-			if i := slices.Index(out, word); i >= 0 {
+		for _, id := range strings.Fields(c.GetAnnotations()[annotation]) {
+			if i := slices.Index(out, id); i >= 0 {
 				next = i + 1
 				continue
 			}
-			out = slices.Insert(out, next, word)
+			out = slices.Insert(out, next, id)
 			next++
 		}
 	}
@@ -45,28 +47,28 @@ func listed[T metav1.Object](annotation string, claims ...T) []string {
 }
 
 // RecordRequests adds the list of completed requests to the annotations of a patch.
-func NoteRequests(annotations map[string]any, words []string) {
-	if len(words) > 0 {
-		annotations[annotationRequests] = strings.Join(newest(words), " ")
+func RecordRequests(annotations map[string]any, ids []string) {
+	if len(ids) > 0 {
+		annotations[annotationRequests] = strings.Join(newestRequests(ids), " ")
 	}
 }
 
-func newest(words []string) []string { return words[max(0, len(words)-maxRequests):] }
+func newestRequests(ids []string) []string { return ids[max(0, len(ids)-maxRequests):] }
 
 // isMissingRequests reports whether a PVC's list of completed requests is incomplete.
-func lacksRequests(claim *corev1.PersistentVolumeClaim, words []string) bool {
-	listed := Requests(claim)
-	return slices.ContainsFunc(newest(words), func(word string) bool { return !slices.Contains(listed, word) })
+func isMissingRequests(pvc *corev1.PersistentVolumeClaim, ids []string) bool {
+	recorded := CompletedRequests(pvc)
+	return slices.ContainsFunc(newestRequests(ids), func(id string) bool { return !slices.Contains(recorded, id) })
 }
 
 // RestoreRequest returns an ID for what a MetaStoreRestore requests, which stays the same if the object is
 // recreated. A different name, source or restore target gives a different ID.
 func RestoreRequest(r *v1alpha1.MetaStoreRestore) string {
-	var asked any = r.Spec.Source // without until, the hash must match the IDs already recorded on PVCs
+	var request any = r.Spec.Source // without until, the hash must match the IDs already recorded on PVCs
 	if r.Spec.Until != nil {
-		asked = []any{r.Spec.Source, r.Spec.Until}
+		request = []any{r.Spec.Source, r.Spec.Until}
 	}
-	source, err := json.Marshal(asked)
+	source, err := json.Marshal(request)
 	if err != nil {
 		source = nil // unreachable: the spec was decoded from JSON
 	}
@@ -84,90 +86,90 @@ const maxKeyspaceRestores = 1000
 
 // KeyspaceRestored reports whether the cluster's PVCs record that r has already replaced the data of its
 // keyspace.
-func KeyspaceRestored(r *v1alpha1.MetaStoreRestore, claims []*corev1.PersistentVolumeClaim) bool {
-	return slices.Contains(listed(annotationKeyspaceRestores, claims...), keyspaceRestore(r))
+func KeyspaceRestored(r *v1alpha1.MetaStoreRestore, pvcs []*corev1.PersistentVolumeClaim) bool {
+	return slices.Contains(mergeAnnotationLists(annotationKeyspaceRestores, pvcs...), keyspaceRestoreID(r))
 }
 
 // RecordKeyspaceRestored adds r to the completed keyspace restores in the annotations of a PVC patch.
-func NoteKeyspaceRestored(annotations map[string]any, r *v1alpha1.MetaStoreRestore, claims []*corev1.PersistentVolumeClaim) {
-	words := listed(annotationKeyspaceRestores, claims...)
-	if word := keyspaceRestore(r); !slices.Contains(words, word) {
-		words = append(words, word)
+func RecordKeyspaceRestored(annotations map[string]any, r *v1alpha1.MetaStoreRestore, pvcs []*corev1.PersistentVolumeClaim) {
+	ids := mergeAnnotationLists(annotationKeyspaceRestores, pvcs...)
+	if id := keyspaceRestoreID(r); !slices.Contains(ids, id) {
+		ids = append(ids, id)
 	}
-	annotations[annotationKeyspaceRestores] = joinKeyspaceRestores(words)
+	annotations[annotationKeyspaceRestores] = joinKeyspaceRestores(ids)
 }
 
 // copyKeyspaceRestores adds the keyspace restores that the other PVCs record to the annotations of a PVC
 // patch. Only a new PVC needs this, because a restore records itself on all existing PVCs.
 func (o *observation) copyKeyspaceRestores(annotations map[string]any, to *corev1.PersistentVolumeClaim) {
-	if all := joinKeyspaceRestores(listed(annotationKeyspaceRestores, o.sortedClaims()...)); all != to.Annotations[annotationKeyspaceRestores] {
+	if all := joinKeyspaceRestores(mergeAnnotationLists(annotationKeyspaceRestores, o.sortedPVCs()...)); all != to.Annotations[annotationKeyspaceRestores] {
 		annotations[annotationKeyspaceRestores] = all
 	}
 }
 
-func joinKeyspaceRestores(words []string) string {
-	return strings.Join(words[max(0, len(words)-maxKeyspaceRestores):], " ")
+func joinKeyspaceRestores(ids []string) string {
+	return strings.Join(ids[max(0, len(ids)-maxKeyspaceRestores):], " ")
 }
 
 // keyspaceRestoreID returns an ID for a keyspace restore that is unique within its cluster.
-func keyspaceRestore(r *v1alpha1.MetaStoreRestore) string {
+func keyspaceRestoreID(r *v1alpha1.MetaStoreRestore) string {
 	sum := sha256.Sum256([]byte(r.Namespace + "/" + r.Spec.KeyspaceName + "/" + RestoreRequest(r)))
 	return fmt.Sprintf("%.8x", sum)
 }
 
 // annotationBootstrapped marks a MetaStoreKeyspace whose bootstrap restore is complete or not needed. Its
 // value is the object's UID, because annotations may be copied to another object.
-const annotationBegun = "metastore.io/begun"
+const annotationBootstrapped = "metastore.io/begun"
 
 // IsBootstrapped reports whether a keyspace is no longer waiting for its bootstrap restore. If the object was
 // replaced without its annotations, its status still names the Secret, which is created only after the
 // restore.
-func HasBegun(k *v1alpha1.MetaStoreKeyspace) bool {
-	return k.Spec.Bootstrap == nil || k.Status.SecretName != "" || k.UID != "" && k.Annotations[annotationBegun] == string(k.UID)
+func IsBootstrapped(k *v1alpha1.MetaStoreKeyspace) bool {
+	return k.Spec.Bootstrap == nil || k.Status.SecretName != "" || k.UID != "" && k.Annotations[annotationBootstrapped] == string(k.UID)
 }
 
 // MarkBootstrapped adds annotationBootstrapped to the annotations of a patch for k.
-func NoteBegun(annotations map[string]any, k *v1alpha1.MetaStoreKeyspace) {
-	annotations[annotationBegun] = string(k.UID)
+func MarkBootstrapped(annotations map[string]any, k *v1alpha1.MetaStoreKeyspace) {
+	annotations[annotationBootstrapped] = string(k.UID)
 }
 
-func (o *observation) sortedClaims() (claims []*corev1.PersistentVolumeClaim) {
-	for _, ordinal := range ordinals(o.claims) {
-		claims = append(claims, o.claims[ordinal])
+func (o *observation) sortedPVCs() (pvcs []*corev1.PersistentVolumeClaim) {
+	for _, ordinal := range ordinals(o.pvcs) {
+		pvcs = append(pvcs, o.pvcs[ordinal])
 	}
-	return claims
+	return pvcs
 }
 
 // completedRequests returns the destructive requests that were completed for this cluster.
-func (o *observation) requests() []string {
-	out := Requests(o.sortedClaims()...)
-	if o.filledBy != "" && !slices.Contains(out, o.filledBy) {
-		out = append(out, o.filledBy)
+func (o *observation) completedRequests() []string {
+	out := CompletedRequests(o.sortedPVCs()...)
+	if o.bootstrapRequest != "" && !slices.Contains(out, o.bootstrapRequest) {
+		out = append(out, o.bootstrapRequest)
 	}
 	return out
 }
 
 // ApprovalForRestore returns the value of AnnotationRecoverQuorum with which a MetaStoreRestore forces a new
 // cluster.
-func PermissionOf(r *v1alpha1.MetaStoreRestore) string {
+func ApprovalForRestore(r *v1alpha1.MetaStoreRestore) string {
 	return r.Spec.ClusterName + "/restore/" + r.Name
 }
 
 // ApprovalRequest returns the request ID for a value of AnnotationRecoverQuorum.
-func PermissionRequest(value string) string { return "recover-quorum=" + value }
+func ApprovalRequest(value string) string { return "recover-quorum=" + value }
 
 // RecoveryApproved reports whether the cluster's annotation approves forcing a new cluster and has not been
 // used before. The value must start with the cluster's name, to guard against annotating the wrong cluster.
-func RecoveryAllowed(c *v1alpha1.MetaStoreCluster, requests []string) bool {
+func RecoveryApproved(c *v1alpha1.MetaStoreCluster, requests []string) bool {
 	value := c.Annotations[v1alpha1.AnnotationRecoverQuorum]
 	return (value == c.Name || strings.HasPrefix(value, c.Name+"/")) && !strings.ContainsAny(value, " \t\r\n") &&
-		!slices.Contains(requests, PermissionRequest(value))
+		!slices.Contains(requests, ApprovalRequest(value))
 }
 
 // NextApproval returns the next unused value for AnnotationRecoverQuorum.
-func NextPermission(c *v1alpha1.MetaStoreCluster, requests []string) string {
+func NextApproval(c *v1alpha1.MetaStoreCluster, requests []string) string {
 	value := c.Name
-	for n := 2; slices.Contains(requests, PermissionRequest(value)); n++ {
+	for n := 2; slices.Contains(requests, ApprovalRequest(value)); n++ {
 		value = fmt.Sprintf("%s/%d", c.Name, n)
 	}
 	return value

@@ -21,15 +21,15 @@ import (
 
 // SeedOrdinal is the ordinal of the member whose volume a restore writes. The cluster controller and the
 // restore controller alternately record their progress on its PVC.
-const Seed = 0
+const SeedOrdinal = 0
 
 // RestoreMark reads the restore annotation from the seed member's PVC. It returns nil if there is none.
-func RestoreMark(claim *corev1.PersistentVolumeClaim) *restore.Mark {
+func RestoreMark(pvc *corev1.PersistentVolumeClaim) *restore.Marker {
 	text, ok := "", false
-	if claim != nil {
-		text, ok = claim.Annotations[plan.AnnotationRestore]
+	if pvc != nil {
+		text, ok = pvc.Annotations[plan.AnnotationRestore]
 	}
-	m := &restore.Mark{}
+	m := &restore.Marker{}
 	if !ok || json.Unmarshal([]byte(text), m) != nil || m.UID == "" {
 		return nil // not written by the operator
 	}
@@ -38,68 +38,68 @@ func RestoreMark(claim *corev1.PersistentVolumeClaim) *restore.Mark {
 
 // RestoreMarkPatch returns a patch that writes the restore annotation to the seed member's PVC. The patch
 // fails if the PVC has changed since it was observed, because two controllers write the annotation.
-func RestoreMarkPatch(claim *corev1.PersistentVolumeClaim, m restore.Mark) (map[string]any, error) {
+func RestoreMarkPatch(pvc *corev1.PersistentVolumeClaim, m restore.Marker) (map[string]any, error) {
 	text, err := json.Marshal(m)
 	if err != nil {
-		return nil, fmt.Errorf("encode the restore annotation for PVC %s: %w", claim.Name, err)
+		return nil, fmt.Errorf("encode the restore annotation for PVC %s: %w", pvc.Name, err)
 	}
 	patch := kube.AnnotationPatch(plan.AnnotationRestore, string(text))
-	patch["metadata"].(map[string]any)["resourceVersion"] = claim.ResourceVersion
+	patch["metadata"].(map[string]any)["resourceVersion"] = pvc.ResourceVersion
 	return patch, nil
 }
 
 // fillRestoreState adds the restore in progress to the planner's input, along with the state derived from the
 // cluster token, which a restore changes.
-func (r *Reconciler) restoreFacts(ctx context.Context, o *observation) error {
+func (r *Reconciler) fillRestoreState(ctx context.Context, o *observation) error {
 	w := &o.world
 	w.Revision = o.view.Revision()
 	if b := o.cluster.Spec.Bootstrap; b != nil {
 		w.Spec.BootstrapRestore = b.Restore
 	}
-	if m := RestoreMark(o.claims[Seed]); m != nil {
+	if m := RestoreMark(o.pvcs[SeedOrdinal]); m != nil {
 		w.Restore = &plan.Restore{Name: m.Restore, Phase: m.Phase, RevisionBefore: m.RevisionBefore}
-		at, err := kube.Fetch(ctx, o.reader, o.cluster, m.Restore, &v1alpha1.MetaStoreRestore{})
+		restoreObj, err := kube.Fetch(ctx, o.reader, o.cluster, m.Restore, &v1alpha1.MetaStoreRestore{})
 		if err != nil {
 			return err
 		}
-		w.Restore.Orphaned = at == nil || string(at.UID) != m.UID
+		w.Restore.Orphaned = restoreObj == nil || string(restoreObj.UID) != m.UID
 	}
-	w.DropForeignAnswers()
+	w.DropForeignResponses()
 	w.Bootstrapped = o.bootstrapped()
-	token := o.token()
+	token := o.clusterToken()
 	w.Restored = restoredBy(nil, token)
 	if w.Spec.BootstrapRestore != "" && w.Restore == nil {
-		if err := r.bootstrapFacts(ctx, o, token); err != nil {
+		if err := r.fillBootstrapState(ctx, o, token); err != nil {
 			return err
 		}
 	}
-	requests := o.requests()
+	requests := o.completedRequests()
 	for ordinal, v := range w.Volumes {
-		v.LacksRequests = lacksRequests(o.claims[ordinal], requests)
-		v.OtherToken = token != "" && o.claims[ordinal].Annotations[resources.AnnotationToken] != token
+		v.MissingRequests = isMissingRequests(o.pvcs[ordinal], requests)
+		v.TokenDiffers = token != "" && o.pvcs[ordinal].Annotations[resources.AnnotationToken] != token
 		w.Volumes[ordinal] = v
 	}
 	return nil
 }
 
 // fillBootstrapState adds the state of the restore in spec.bootstrap to the planner's input.
-func (r *Reconciler) bootstrapFacts(ctx context.Context, o *observation, token string) error {
+func (r *Reconciler) fillBootstrapState(ctx context.Context, o *observation, token string) error {
 	w := &o.world
-	at, err := kube.Fetch(ctx, o.reader, o.cluster, w.Spec.BootstrapRestore, &v1alpha1.MetaStoreRestore{})
+	restoreObj, err := kube.Fetch(ctx, o.reader, o.cluster, w.Spec.BootstrapRestore, &v1alpha1.MetaStoreRestore{})
 	if err != nil {
 		return err
 	}
-	if at != nil && restoredBy(at, token) {
-		o.filledBy = RestoreRequest(at)
+	if restoreObj != nil && restoredBy(restoreObj, token) {
+		o.bootstrapRequest = RestoreRequest(restoreObj)
 	}
 	if o.cluster.Status.ClusterID != "" {
 		return nil
 	}
-	if at != nil && meta.IsStatusConditionTrue(at.Status.Conditions, v1alpha1.ConditionFailed) {
-		w.RestoreFailed = meta.FindStatusCondition(at.Status.Conditions, v1alpha1.ConditionFailed).Message
+	if restoreObj != nil && meta.IsStatusConditionTrue(restoreObj.Status.Conditions, v1alpha1.ConditionFailed) {
+		w.RestoreFailure = meta.FindStatusCondition(restoreObj.Status.Conditions, v1alpha1.ConditionFailed).Message
 	}
-	filled := restoredBy(at, token) || at != nil && slices.Contains(o.requests(), RestoreRequest(at))
-	w.HasOldData = w.Bootstrapped && !filled
+	restored := restoredBy(restoreObj, token) || restoreObj != nil && slices.Contains(o.completedRequests(), RestoreRequest(restoreObj))
+	w.HasOldData = w.Bootstrapped && !restored
 	return nil
 }
 
@@ -120,7 +120,7 @@ func restoredBy(r *v1alpha1.MetaStoreRestore, token string) bool {
 }
 
 // holdsRestoredData reports whether the seed member's volume holds the restored data.
-func holdsRestored(m *restore.Mark) bool {
+func holdsRestoredData(m *restore.Marker) bool {
 	return m != nil && (m.Phase == plan.RestoreStarting || m.Phase == plan.RestoreServing)
 }
 
@@ -128,25 +128,25 @@ func holdsRestored(m *restore.Mark) bool {
 // restored data, the lowest ordinal whose member has served, the first member's original volume, and the
 // ConfigMap. The result is empty if the volumes come from a version that did not record tokens and their
 // MetaStoreCluster is gone. Members then skip the token check.
-func (o *observation) token() string {
-	first := o.claims[Seed]
-	if m := RestoreMark(first); holdsRestored(m) {
+func (o *observation) clusterToken() string {
+	first := o.pvcs[SeedOrdinal]
+	if m := RestoreMark(first); holdsRestoredData(m) {
 		return m.Token
 	}
-	for _, ordinal := range ordinals(o.claims) {
-		c := o.claims[ordinal]
+	for _, ordinal := range ordinals(o.pvcs) {
+		c := o.pvcs[ordinal]
 		if t := c.Annotations[resources.AnnotationToken]; t != "" && c.Annotations[annotationMember] != "" && c.DeletionTimestamp == nil {
 			return t
 		}
 	}
-	if t := o.firstToken(); t != "" {
+	if t := o.seedVolumeToken(); t != "" {
 		return t
 	}
 	switch {
 	case first != nil && first.DeletionTimestamp == nil && first.CreationTimestamp.Before(&o.cluster.CreationTimestamp):
 		return "" // created for a previous cluster with the same name
-	case o.settings != nil:
-		return SettingsToken(o.settings)
+	case o.configMap != nil:
+		return ConfigMapToken(o.configMap)
 	case o.world.Bootstrapped:
 		return ""
 	}
@@ -154,12 +154,12 @@ func (o *observation) token() string {
 }
 
 // seedVolumeToken returns the cluster token that the first member's PVC was or will be created with.
-func (o *observation) firstToken() string {
-	if c := o.claims[Seed]; c != nil && c.DeletionTimestamp == nil {
+func (o *observation) seedVolumeToken() string {
+	if c := o.pvcs[SeedOrdinal]; c != nil && c.DeletionTimestamp == nil {
 		return c.Annotations[resources.AnnotationToken]
 	}
-	if o.set != nil {
-		for _, t := range o.set.Spec.VolumeClaimTemplates {
+	if o.statefulSet != nil {
+		for _, t := range o.statefulSet.Spec.VolumeClaimTemplates {
 			if t.Name == resources.DataVolume {
 				return t.Annotations[resources.AnnotationToken]
 			}
@@ -169,8 +169,8 @@ func (o *observation) firstToken() string {
 }
 
 // ConfigMapToken reads the cluster token from the members' ConfigMap.
-func SettingsToken(settings *corev1.ConfigMap) string {
-	for _, text := range settings.Data {
+func ConfigMapToken(configMap *corev1.ConfigMap) string {
+	for _, text := range configMap.Data {
 		var file struct {
 			Token string `json:"initial-cluster-token"`
 		}
@@ -182,25 +182,25 @@ func SettingsToken(settings *corev1.ConfigMap) string {
 }
 
 // acknowledgeRestorePhase reports the cluster's progress to the restore controller.
-func (r *Reconciler) answerMark(ctx context.Context, o *observation, s plan.Step) error {
-	claim := o.claims[Seed]
-	m := RestoreMark(claim)
+func (r *Reconciler) acknowledgeRestorePhase(ctx context.Context, o *observation, s plan.Step) error {
+	pvc := o.pvcs[SeedOrdinal]
+	m := RestoreMark(pvc)
 	if m == nil {
-		return kube.ErrOutdated
+		return kube.ErrStale
 	}
 	m.PhaseAt = o.now
 	m.Phase = plan.RestoreStopped
 	if s.Action == plan.MarkServing {
 		m.Phase = plan.RestoreServing
 	}
-	patch, err := RestoreMarkPatch(claim, *m)
+	patch, err := RestoreMarkPatch(pvc, *m)
 	if err != nil {
 		return err
 	}
 	if s.Member != 0 {
 		// Once the restore annotation is removed, this PVC must provide the token of the restored data. The
 		// other PVCs may still have the old token, and a PVC that records no member is ignored.
-		maps.Copy(patch["metadata"].(map[string]any)["annotations"].(map[string]any), identity(o, s, claim))
+		maps.Copy(patch["metadata"].(map[string]any)["annotations"].(map[string]any), identityAnnotations(o, s, pvc))
 	}
-	return r.patchClaim(ctx, claim, patch)
+	return r.patchPVC(ctx, pvc, patch)
 }

@@ -19,27 +19,27 @@ import (
 // withExpandedSize returns a copy of the cluster whose spec has the size that the volumes were automatically
 // expanded to. The operator never writes the spec, so that size is read from the PVCs and the volume claim
 // template. A PVC larger than autoGrow.maxSize was resized by someone else and is ignored.
-func (o *observation) withGrownVolumes() *v1alpha1.MetaStoreCluster {
+func (o *observation) withExpandedSize() *v1alpha1.MetaStoreCluster {
 	out := o.cluster.DeepCopy()
 	storage := &out.Spec.Storage
-	take := func(q *resource.Quantity) {
+	raiseTo := func(q *resource.Quantity) {
 		if q.Cmp(storage.Size) > 0 {
 			storage.Size = q.DeepCopy()
 		}
 	}
-	if o.set != nil {
-		for _, t := range o.set.Spec.VolumeClaimTemplates {
+	if o.statefulSet != nil {
+		for _, t := range o.statefulSet.Spec.VolumeClaimTemplates {
 			if t.Name == resources.DataVolume {
-				take(t.Spec.Resources.Requests.Storage())
+				raiseTo(t.Spec.Resources.Requests.Storage())
 			}
 		}
 	}
 	if storage.AutoGrow == nil {
 		return out
 	}
-	for _, claim := range o.claims {
-		if q := claim.Spec.Resources.Requests.Storage(); q.Cmp(storage.AutoGrow.MaxSize) <= 0 {
-			take(q)
+	for _, pvc := range o.pvcs {
+		if q := pvc.Spec.Resources.Requests.Storage(); q.Cmp(storage.AutoGrow.MaxSize) <= 0 {
+			raiseTo(q)
 		}
 	}
 	return out
@@ -47,17 +47,17 @@ func (o *observation) withGrownVolumes() *v1alpha1.MetaStoreCluster {
 
 // storageClassDiffers reports whether class differs from the storage class in the spec. A spec without a
 // class accepts any.
-func (o *observation) otherClass(class *string) bool {
+func (o *observation) storageClassDiffers(class *string) bool {
 	want := o.cluster.Spec.Storage.StorageClassName
 	return want != nil && (class == nil || *class != *want)
 }
 
 // claimTemplateDiffers reports whether the StatefulSet's volume claim template is too small or has the wrong
 // storage class.
-func (o *observation) claimsDiffer() bool {
-	for _, t := range o.set.Spec.VolumeClaimTemplates {
+func (o *observation) claimTemplateDiffers() bool {
+	for _, t := range o.statefulSet.Spec.VolumeClaimTemplates {
 		if t.Name == resources.DataVolume {
-			return t.Spec.Resources.Requests.Storage().Cmp(o.grown.Spec.Storage.Size) < 0 || o.otherClass(t.Spec.StorageClassName)
+			return t.Spec.Resources.Requests.Storage().Cmp(o.expanded.Spec.Storage.Size) < 0 || o.storageClassDiffers(t.Spec.StorageClassName)
 		}
 	}
 	return false
@@ -65,13 +65,13 @@ func (o *observation) claimsDiffer() bool {
 
 // fillStorageState adds the alarms to the planner's input. During a NOSPACE alarm, it also marks the pods
 // that need a restart, because members pick up a larger quota only at startup.
-func (o *observation) storageFacts() {
+func (o *observation) fillStorageState() {
 	w := &o.world
 	if grow := o.cluster.Spec.Storage.AutoGrow; grow != nil {
 		w.Spec.AutoGrowBytes = grow.MaxSize.Value()
 	}
 	w.Spec.QuotaFollowsVolume = !resources.QuotaIsExplicit(&o.cluster.Spec)
-	if !w.ListKnown {
+	if !w.MembershipKnown {
 		return
 	}
 	noSpace := false
@@ -79,7 +79,7 @@ func (o *observation) storageFacts() {
 		w.Alarms = append(w.Alarms, plan.Alarm{Type: v1alpha1.AlarmType(a.Type), Member: plan.MemberID(a.Member)})
 		noSpace = noSpace || a.Type == member.NoSpace
 	}
-	if !noSpace || o.invalid != nil {
+	if !noSpace || o.specErr != nil {
 		return
 	}
 	for _, m := range w.Members {
@@ -88,24 +88,24 @@ func (o *observation) storageFacts() {
 		if !ok || m.QuotaBytes <= 0 || m.QuotaBytes >= o.tuning.QuotaBackendBytes || v.CapacityBytes < v.RequestBytes {
 			continue
 		}
-		if o.settingsAt().Before(p.CreatedAt) {
+		if o.configMapUpdatedAt().Before(p.CreatedAt) {
 			continue // it read the new configuration, but lowered its quota to fit its file system
 		}
-		p.NeedsRestart = plan.ToRaiseQuota
+		p.NeedsRestart = plan.RestartForQuota
 		w.Pods[m.Ordinal] = p
 	}
 }
 
 // configMapUpdatedAt returns when the operator last wrote the members' ConfigMap.
-func (o *observation) settingsAt() time.Time {
-	if o.settings == nil {
+func (o *observation) configMapUpdatedAt() time.Time {
+	if o.configMap == nil {
 		return o.now
 	}
-	return writtenAt(o.settings, o.now)
+	return lastAppliedAt(o.configMap, o.now)
 }
 
 // lastAppliedAt returns when the operator last changed an object, or now if that is unknown.
-func writtenAt(object client.Object, now time.Time) time.Time {
+func lastAppliedAt(object client.Object, now time.Time) time.Time {
 	for _, entry := range object.GetManagedFields() {
 		if entry.Manager == resources.FieldManager && entry.Time != nil {
 			return entry.Time.Time
@@ -116,7 +116,7 @@ func writtenAt(object client.Object, now time.Time) time.Time {
 
 // alarmStatuses returns status.alarms, with the pod name of each affected member.
 func (o *observation) alarmStatuses() []v1alpha1.AlarmStatus {
-	if !o.world.ListKnown {
+	if !o.world.MembershipKnown {
 		return o.cluster.Status.DeepCopy().Alarms // alarms cannot be cleared without quorum
 	}
 	var out []v1alpha1.AlarmStatus
@@ -133,35 +133,35 @@ func (o *observation) alarmStatuses() []v1alpha1.AlarmStatus {
 }
 
 func (o *observation) storageHealthy() metav1.Condition {
-	var wrong []string
+	var problems []string
 	reason := ""
 	for _, a := range o.world.Alarms {
 		reason = string(a.Type)
-		wrong = append(wrong, fmt.Sprintf("%s alarm for member %x", a.Type, uint64(a.Member)))
+		problems = append(problems, fmt.Sprintf("%s alarm for member %x", a.Type, uint64(a.Member)))
 	}
 	for _, ordinal := range ordinals(o.world.Pods) {
 		if p := o.world.Pods[ordinal]; p.ExitCode == plan.ExitVolumeFull && !p.Ready {
 			reason = plan.ReasonVolumeFull
-			wrong = append(wrong, fmt.Sprintf("the volume of member %d is full", ordinal))
+			problems = append(problems, fmt.Sprintf("the volume of member %d is full", ordinal))
 		}
 	}
-	for _, ordinal := range ordinals(o.claims) {
-		if problem := o.growthProblem(o.claims[ordinal], o.world.Pods[ordinal]); problem != "" {
+	for _, ordinal := range ordinals(o.pvcs) {
+		if problem := o.expansionProblem(o.pvcs[ordinal], o.world.Pods[ordinal]); problem != "" {
 			reason = "VolumeResizeFailed"
-			wrong = append(wrong, fmt.Sprintf("the volume of member %d cannot be expanded: %s", ordinal, problem))
+			problems = append(problems, fmt.Sprintf("the volume of member %d cannot be expanded: %s", ordinal, problem))
 		}
 	}
 	switch {
-	case len(wrong) > 0:
-		return kube.False(reason, strings.Join(wrong, "; "))
-	case !o.world.ListKnown:
+	case len(problems) > 0:
+		return kube.False(reason, strings.Join(problems, "; "))
+	case !o.world.MembershipKnown:
 		return kube.Unknown("MembersUnknown", "the alarm status is unknown")
 	}
 	for _, ordinal := range ordinals(o.world.Pods) {
 		switch o.world.Pods[ordinal].NeedsRestart {
-		case plan.ToGrow:
+		case plan.RestartForFileSystemResize:
 			return kube.True("VolumeGrowsAtRestart", fmt.Sprintf("the file system of member %d will be resized when its pod restarts", ordinal))
-		case plan.ToGrowUnused:
+		case plan.RestartForOfflineExpansion:
 			return kube.True("VolumeGrowsUnused", fmt.Sprintf("the volume of member %d requires offline expansion; members are stopped one at a time for it", ordinal))
 		}
 	}

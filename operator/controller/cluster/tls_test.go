@@ -47,19 +47,19 @@ func (f *tlsFixture) settle() *observation {
 	f.t.Helper()
 	r := &Reconciler{
 		Client: f.client, Live: f.client, Now: func() time.Time { return f.now },
-		Certificates: pki.Lifetimes{Authority: 1000 * time.Hour, Certificate: 90 * time.Hour, Spread: time.Second},
+		Certificates: pki.Lifetimes{CA: 1000 * time.Hour, Certificate: 90 * time.Hour, PropagationDelay: time.Second},
 	}
 	for range 20 {
-		f.now = f.now.Add(r.Certificates.Spread + time.Second) // annotations have whole seconds
+		f.now = f.now.Add(r.Certificates.PropagationDelay + time.Second) // annotations have whole seconds
 		o := r.newObservation(f.client, f.cluster)
-		o.grown = f.cluster
+		o.expanded = f.cluster
 		if err := r.observeTLS(f.t.Context(), o); err != nil {
 			f.t.Fatal(err)
 		}
-		if len(o.order) == 0 {
+		if len(o.applyOrder) == 0 {
 			return o
 		}
-		if err := kube.Apply(f.t.Context(), f.client, f.client, o.wanted[o.order[0]], ""); err != nil {
+		if err := kube.Apply(f.t.Context(), f.client, f.client, o.toApply[o.applyOrder[0]], ""); err != nil {
 			f.t.Fatal(err)
 		}
 	}
@@ -83,7 +83,7 @@ func TestDamagedKeysAreReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	data := f.settle().tls.published.Data
-	if !(pki.Pair{Cert: data["peer.crt"], Key: data["peer.key"]}).Matches() {
+	if !(pki.Pair{Cert: data["peer.crt"], Key: data["peer.key"]}).KeyMatches() {
 		t.Error("the peer key does not match its certificate")
 	}
 	if !pki.SignedBy(data["client.crt"], data["client-ca.crt"]) {
@@ -95,8 +95,8 @@ func TestDamagedKeysAreReplaced(t *testing.T) {
 func TestServingCertificateAllowsClientAuthOnlyIfRequired(t *testing.T) {
 	f := newTLSFixture(t)
 	asClient := func() error {
-		pair := f.settle().tls.ends[resources.EndClient].Pair
-		return pki.Judge(pair, []string{"localhost"}, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, f.now)
+		pair := f.settle().tls.certs[resources.RoleClient].Pair
+		return pki.Validate(pair, []string{"localhost"}, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, f.now)
 	}
 	if asClient() == nil {
 		t.Error("the certificate allows client authentication although clients need no certificate")
@@ -110,11 +110,11 @@ func TestServingCertificateAllowsClientAuthOnlyIfRequired(t *testing.T) {
 func TestUserSecretReplacesOwnCA(t *testing.T) {
 	f := newTLSFixture(t)
 	f.settle()
-	ca, err := pki.NewAuthority("test", 1000*time.Hour, f.now)
+	ca, err := pki.NewCA("test", 1000*time.Hour, f.now)
 	if err != nil {
 		t.Fatal(err)
 	}
-	request := pki.Request{Names: resources.ServerNames(f.cluster, resources.EndClient, "kube.test"), Usages: usages(resources.EndPeer)}
+	request := pki.Request{Names: resources.ServerNames(f.cluster, resources.RoleClient, "kube.test"), Usages: requiredUsages(resources.RolePeer)}
 	pair, err := pki.Issue(ca, request, 90*time.Hour, f.now)
 	if err != nil {
 		t.Fatal(err)
@@ -125,8 +125,8 @@ func TestUserSecretReplacesOwnCA(t *testing.T) {
 	if !bytes.Equal(o.tls.published.Data["client-ca.crt"], ca.Cert) {
 		t.Error("members do not trust the user's CA alone")
 	}
-	if o.tls.trouble != "" {
-		t.Errorf("TLSReady would be false: %s", o.tls.trouble)
+	if o.tls.problem != "" {
+		t.Errorf("TLSReady would be false: %s", o.tls.problem)
 	}
 }
 
@@ -151,27 +151,27 @@ func TestForeignCASecretIsNotAdopted(t *testing.T) {
 	f := newTLSFixture(t)
 	foreign := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "x-ca"}, Data: map[string][]byte{"a": []byte("b")}}
 	f.create(foreign)
-	if got := f.settle().planTLS().Trouble; !strings.HasPrefix(got, "Secret x-ca already exists and is not managed by the operator") {
+	if got := f.settle().planTLS().Problem; !strings.HasPrefix(got, "Secret x-ca already exists and is not managed by the operator") {
 		t.Errorf("got the problem %q", got)
 	}
 	if err := f.client.Delete(t.Context(), foreign, client.Preconditions{ResourceVersion: &foreign.ResourceVersion}); err != nil {
 		t.Fatalf("delete the unmodified Secret: %v", err)
 	}
-	if got := f.settle().planTLS(); got.Trouble != "" || !got.Client || !got.Peer {
+	if got := f.settle().planTLS(); got.Problem != "" || !got.ClientCertReady || !got.PeerCertReady {
 		t.Errorf("after the Secret was deleted: %+v", got)
 	}
 }
 
 // The client Secret of cluster x and the members' Secret of cluster x-client both default to the name
 // x-client-tls.
-func TestClustersThatWantTheSameSecretName(t *testing.T) {
+func TestSecretNameCollisionBetweenClusters(t *testing.T) {
 	f := newTLSFixture(t)
 	settle := func(name string) *observation {
 		f.cluster.Name, f.cluster.UID = name, types.UID(name)
 		return f.settle()
 	}
 	for _, name := range []string{"x-client", "x", "y", "y-client"} {
-		if got := settle(name).planTLS(); got.Trouble != "" || !got.Client || !got.Peer {
+		if got := settle(name).planTLS(); got.Problem != "" || !got.ClientCertReady || !got.PeerCertReady {
 			t.Fatalf("cluster %s cannot start: %+v", name, got)
 		}
 	}
@@ -187,15 +187,15 @@ func TestClustersThatWantTheSameSecretName(t *testing.T) {
 
 	withSet := func(name string) *observation {
 		o := settle(name)
-		o.modes = wantedModes(o.cluster)
-		o.set = (&Reconciler{}).builder(o).StatefulSet(1)
+		o.modes = desiredModes(o.cluster)
+		o.statefulSet = (&Reconciler{}).builder(o).StatefulSet(1)
 		return o
 	}
 	const hint = "in Secret x.client-tls, because x-client-tls belongs to another cluster"
 	if ready, _ := withSet("x").tlsReady(); !strings.Contains(ready.Message, hint) {
 		t.Errorf("TLSReady says %q, want %q", ready.Message, hint)
 	}
-	mounted := func() string { return withSet("y-client").set.Spec.Template.Spec.Volumes[1].Secret.SecretName }
+	mounted := func() string { return withSet("y-client").statefulSet.Spec.Template.Spec.Volumes[1].Secret.SecretName }
 	if got := mounted(); got != "y-client.tls" {
 		t.Errorf("y-client mounts %s", got)
 	}

@@ -21,7 +21,7 @@ import (
 
 const reasonExpired = "CertificateExpired"
 
-var certificateEnds = prometheus.NewGaugeVec(prometheus.GaugeOpts{
+var certificateExpiry = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 	Name: "metastore_operator_certificate_not_after_timestamp_seconds",
 	Help: "Unix time at which a cluster's certificate expires. The certificate label is client or peer (presented by members), " +
 		"operator, client-ca or peer-ca.",
@@ -32,25 +32,25 @@ func (o *observation) tlsStatus() *v1alpha1.TLSStatus {
 	if o.cluster.Spec.TLS == nil && !o.anyTLS() {
 		return nil
 	}
-	s := &v1alpha1.TLSStatus{Modes: resources.Modes(nil), Certificates: o.tls.certificates(), Administrators: o.onlyAdministrators()}
-	if o.set != nil {
-		s.Modes = resources.Modes(o.set.Spec.Template.Annotations)
+	s := &v1alpha1.TLSStatus{Modes: resources.TLSModesFromAnnotations(nil), Certificates: o.tls.certificates(), Administrators: o.adminCAEnforced()}
+	if o.statefulSet != nil {
+		s.Modes = resources.TLSModesFromAnnotations(o.statefulSet.Spec.Template.Annotations)
 	}
 	return s
 }
 
 // anyTLS reports whether any pod or the pod template uses TLS.
 func (o *observation) anyTLS() bool {
-	return slices.ContainsFunc(o.modesInUse(), func(m v1alpha1.TLSModes) bool { return m != resources.Modes(nil) })
+	return slices.ContainsFunc(o.modesInUse(), func(m v1alpha1.TLSModes) bool { return m != resources.TLSModesFromAnnotations(nil) })
 }
 
 // pems returns the PEM-encoded certificates in use, by name.
-func (t *tlsFacts) pems() map[string][]byte {
+func (t *tlsState) pems() map[string][]byte {
 	pems := map[string][]byte{"operator": t.operator.Cert}
-	for _, e := range bothEnds {
-		pems[string(e)] = t.ends[e].Cert
-		if t.authority != nil {
-			pems[string(e)+"-ca"] = t.authority.Data[e.AuthorityKey()]
+	for _, e := range clientAndPeer {
+		pems[string(e)] = t.certs[e].Cert
+		if t.caSecret != nil {
+			pems[string(e)+"-ca"] = t.caSecret.Data[e.CACertKey()]
 		}
 	}
 	maps.DeleteFunc(pems, func(_ string, text []byte) bool { return pki.NotAfter(text).IsZero() })
@@ -58,7 +58,7 @@ func (t *tlsFacts) pems() map[string][]byte {
 }
 
 // certificates returns the status of the certificates in use, sorted by name.
-func (t *tlsFacts) certificates() []v1alpha1.CertificateStatus {
+func (t *tlsState) certificates() []v1alpha1.CertificateStatus {
 	var out []v1alpha1.CertificateStatus
 	for name, text := range t.pems() {
 		out = append(out, v1alpha1.CertificateStatus{Name: name, NotAfter: metav1.NewTime(pki.NotAfter(text))})
@@ -69,11 +69,11 @@ func (t *tlsFacts) certificates() []v1alpha1.CertificateStatus {
 
 // firstExpiring returns the certificate that expires first, among those that have expired or are overdue for
 // renewal. The name is empty if there is none.
-func (t *tlsFacts) soonest(now time.Time) v1alpha1.CertificateStatus {
+func (t *tlsState) firstExpiring(now time.Time) v1alpha1.CertificateStatus {
 	var out v1alpha1.CertificateStatus
 	pems := t.pems()
 	for _, c := range t.certificates() {
-		if pki.Ending(pems[c.Name], now) && (out.Name == "" || c.NotAfter.Before(&out.NotAfter)) {
+		if pki.ExpiresSoon(pems[c.Name], now) && (out.Name == "" || c.NotAfter.Before(&out.NotAfter)) {
 			out = c
 		}
 	}
@@ -83,23 +83,23 @@ func (t *tlsFacts) soonest(now time.Time) v1alpha1.CertificateStatus {
 // reportCertificates sets the certificate expiry metrics. It emits a warning event once for each certificate
 // that TLSReady reports as expiring or expired.
 func (r *Reconciler) reportCertificates(o *observation, updated *v1alpha1.MetaStoreCluster) {
-	gone := map[string]bool{"operator": true}
-	for _, e := range bothEnds {
-		gone[string(e)], gone[string(e)+"-ca"] = true, true
+	unused := map[string]bool{"operator": true}
+	for _, e := range clientAndPeer {
+		unused[string(e)], unused[string(e)+"-ca"] = true, true
 	}
 	if updated.Status.TLS != nil {
 		for _, c := range updated.Status.TLS.Certificates {
-			certificateEnds.WithLabelValues(o.cluster.Namespace, o.cluster.Name, c.Name).Set(float64(c.NotAfter.Unix()))
-			delete(gone, c.Name)
+			certificateExpiry.WithLabelValues(o.cluster.Namespace, o.cluster.Name, c.Name).Set(float64(c.NotAfter.Unix()))
+			delete(unused, c.Name)
 		}
 	}
-	for name := range gone {
-		certificateEnds.DeleteLabelValues(o.cluster.Namespace, o.cluster.Name, name)
+	for name := range unused {
+		certificateExpiry.DeleteLabelValues(o.cluster.Namespace, o.cluster.Name, name)
 	}
-	was := meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionTLSReady)
-	is := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionTLSReady)
-	if is != nil && (is.Reason == plan.ReasonExpiring || is.Reason == reasonExpired) && (was == nil || withoutCause(was.Message) != withoutCause(is.Message)) {
-		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, is.Reason, "Certificates", "%s", is.Message)
+	previous := meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionTLSReady)
+	current := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionTLSReady)
+	if current != nil && (current.Reason == plan.ReasonCertificateExpiring || current.Reason == reasonExpired) && (previous == nil || withoutCause(previous.Message) != withoutCause(current.Message)) {
+		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "Certificates", "%s", current.Message)
 	}
 }
 
@@ -109,36 +109,36 @@ func (o *observation) tlsReady() (c metav1.Condition, ok bool) {
 	if o.tlsStatus() == nil {
 		return metav1.Condition{}, false
 	}
-	wanted, soonest := resources.Modes(nil), o.tls.soonest(o.now)
-	if m := wantedModes(o.cluster); m.Client != "" {
-		wanted.Client = m.Client
+	desired, expiring := resources.TLSModesFromAnnotations(nil), o.tls.firstExpiring(o.now)
+	if m := desiredModes(o.cluster); m.Client != "" {
+		desired.Client = m.Client
 	}
-	if m := wantedModes(o.cluster); m.Peer != "" {
-		wanted.Peer = m.Peer
+	if m := desiredModes(o.cluster); m.Peer != "" {
+		desired.Peer = m.Peer
 	}
-	end := soonest.NotAfter.UTC().Format(time.RFC3339)
+	expiry := expiring.NotAfter.UTC().Format(time.RFC3339)
 	switch {
-	case soonest.Name != "" && !o.now.Before(soonest.NotAfter.Time):
-		return kube.False(reasonExpired, fmt.Sprintf("the certificate %q expired at %s%s", soonest.Name, end, o.because())), true
-	case o.tls.trouble != "":
-		return kube.False(plan.ReasonCertificates, o.tls.trouble), true
-	case o.set == nil || slices.ContainsFunc(o.modesInUse(), func(m v1alpha1.TLSModes) bool { return m != wanted }):
-		return kube.False("ModesDiffer", fmt.Sprintf("switching the members to client TLS mode %s and peer TLS mode %s", wanted.Client, wanted.Peer)), true
-	case soonest.Name != "":
-		return kube.True(plan.ReasonExpiring, fmt.Sprintf("the certificate %q expires at %s and has not been renewed", soonest.Name, end)), true
+	case expiring.Name != "" && !o.now.Before(expiring.NotAfter.Time):
+		return kube.False(reasonExpired, fmt.Sprintf("the certificate %q expired at %s%s", expiring.Name, expiry, o.tlsProblemSuffix())), true
+	case o.tls.problem != "":
+		return kube.False(plan.ReasonCertificatesMissing, o.tls.problem), true
+	case o.statefulSet == nil || slices.ContainsFunc(o.modesInUse(), func(m v1alpha1.TLSModes) bool { return m != desired }):
+		return kube.False("ModesDiffer", fmt.Sprintf("switching the members to client TLS mode %s and peer TLS mode %s", desired.Client, desired.Peer)), true
+	case expiring.Name != "":
+		return kube.True(plan.ReasonCertificateExpiring, fmt.Sprintf("the certificate %q expires at %s and has not been renewed", expiring.Name, expiry)), true
 	}
-	message := "members use client TLS mode " + string(wanted.Client) + " and peer TLS mode " + string(wanted.Peer)
-	if name := resources.ClientSecretName(o.cluster.Name); o.tls.shown != "" && o.tls.shown != name {
-		message += fmt.Sprintf("; the client credentials are in Secret %s, because %s belongs to another cluster", o.tls.shown, name)
+	message := "members use client TLS mode " + string(desired.Client) + " and peer TLS mode " + string(desired.Peer)
+	if name := resources.ClientSecretName(o.cluster.Name); o.tls.clientSecretName != "" && o.tls.clientSecretName != name {
+		message += fmt.Sprintf("; the client credentials are in Secret %s, because %s belongs to another cluster", o.tls.clientSecretName, name)
 	}
 	return kube.True("CertificatesHold", message), true
 }
 
-func (o *observation) because() string {
-	if o.tls.trouble == "" {
+func (o *observation) tlsProblemSuffix() string {
+	if o.tls.problem == "" {
 		return ""
 	}
-	return ": " + o.tls.trouble
+	return ": " + o.tls.problem
 }
 
 // withoutCause strips the trailing cause from a message, because the cause may change on every reconcile.

@@ -14,7 +14,7 @@ import (
 // confirmedTuning counts the members that report exactly the settings derived from the spec, and describes
 // the first mismatch. It considers only pods with the latest revision, and skips members that do not report
 // their settings.
-func (o *observation) confirmedTuning() (agree int32, difference string) {
+func (o *observation) confirmedTuning() (matching int32, difference string) {
 	for _, ordinal := range ordinals(o.pods) {
 		s, ok := o.status(ordinal)
 		if !ok || s.Settings == "" || o.world.StatefulSet == nil || o.world.Pods[ordinal].Revision != o.world.StatefulSet.Revision {
@@ -22,29 +22,29 @@ func (o *observation) confirmedTuning() (agree int32, difference string) {
 		}
 		switch d := settingsDifference(o.tuning, s.Settings); {
 		case d == "":
-			agree++
+			matching++
 		case difference == "":
 			difference = fmt.Sprintf("member %s runs with %s", resources.PodName(o.cluster.Name, ordinal), d)
 		}
 	}
-	return agree, difference
+	return matching, difference
 }
 
 // settingsDifference describes the first setting with an unexpected value, or returns "" if all match. If the
 // spec sets no Go memory limit, the server may choose its own.
-func settingsDifference(wanted v1alpha1.EffectiveTuning, reported string) string {
-	var is v1alpha1.EffectiveTuning
-	if err := json.Unmarshal([]byte(reported), &is); err != nil {
+func settingsDifference(desired v1alpha1.EffectiveTuning, reported string) string {
+	var actual v1alpha1.EffectiveTuning
+	if err := json.Unmarshal([]byte(reported), &actual); err != nil {
 		return fmt.Sprintf("settings that cannot be parsed: %v", err)
 	}
-	is.QuotaBackendBytes, wanted.QuotaBackendBytes = 0, 0 // members report the quota in their status
-	if wanted.GoMemLimitBytes == 0 {
-		is.GoMemLimitBytes = 0
+	actual.QuotaBackendBytes, desired.QuotaBackendBytes = 0, 0 // members report the quota in their status
+	if desired.GoMemLimitBytes == 0 {
+		actual.GoMemLimitBytes = 0
 	}
-	want, have := flatten(wanted), flatten(is)
+	want, existing := flatten(desired), flatten(actual)
 	for _, name := range slices.Sorted(maps.Keys(want)) {
-		if !strings.EqualFold(want[name], have[name]) {
-			return fmt.Sprintf("%s %s instead of %s", name, have[name], want[name])
+		if !strings.EqualFold(want[name], existing[name]) {
+			return fmt.Sprintf("%s %s instead of %s", name, existing[name], want[name])
 		}
 	}
 	return ""

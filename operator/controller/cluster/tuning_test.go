@@ -21,12 +21,12 @@ func TestSettingsDifference(t *testing.T) {
 			corev1.ResourceMemory: resource.MustParse("1Gi"),
 		}},
 	}
-	wanted, err := tuning.Derive(&spec)
+	desired, err := tuning.Derive(&spec)
 	if err != nil {
 		t.Fatal(err)
 	}
 	tell := func(change func(*v1alpha1.EffectiveTuning)) string {
-		told := wanted.DeepCopy()
+		told := desired.DeepCopy()
 		change(told)
 		text, err := json.Marshal(told)
 		if err != nil {
@@ -44,13 +44,13 @@ func TestSettingsDifference(t *testing.T) {
 		{"another engine", tell(func(e *v1alpha1.EffectiveTuning) { e.RocksDB = nil }), "rocksdb.blockCacheBytes  instead of"},
 		{"no JSON", "{", "cannot be parsed"},
 	} {
-		got := settingsDifference(wanted, c.told)
+		got := settingsDifference(desired, c.told)
 		if c.want == "" && got != "" || !strings.Contains(got, c.want) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
-	wanted.GoMemLimitBytes = 0
-	if got := settingsDifference(wanted, tell(func(e *v1alpha1.EffectiveTuning) { e.GoMemLimitBytes = 1 << 30 })); got != "" {
+	desired.GoMemLimitBytes = 0
+	if got := settingsDifference(desired, tell(func(e *v1alpha1.EffectiveTuning) { e.GoMemLimitBytes = 1 << 30 })); got != "" {
 		t.Errorf("a heap limit of the server's own: %q", got)
 	}
 }

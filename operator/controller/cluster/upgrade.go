@@ -26,7 +26,7 @@ const (
 
 // upgradeState is what a reconcile observed about the feature level. A zero field leaves the status
 // unchanged.
-type upgradeFacts struct {
+type upgradeState struct {
 	level     uint32
 	condition metav1.Condition
 }
@@ -34,20 +34,20 @@ type upgradeFacts struct {
 // finishUpgrade reads the cluster's feature level, and raises it if spec.update.finishUpgrade names
 // the version of all members. Raising it cannot be undone, so it waits until the planner has nothing
 // left to do: a rollback that was just requested takes precedence.
-func (r *Reconciler) finishUpgrade(ctx context.Context, o *observation, d plan.Decision) upgradeFacts {
+func (r *Reconciler) finishUpgrade(ctx context.Context, o *observation, d plan.Decision) upgradeState {
 	if versions := slices.Compact(o.versions()); len(versions) > 1 {
-		return upgradeFacts{condition: kube.False(reasonMixedVersions, "the members run different versions: "+strings.Join(versions, ", "))}
+		return upgradeState{condition: kube.False(reasonMixedVersions, "the members run different versions: "+strings.Join(versions, ", "))}
 	}
 	if d.Step.Action != plan.Nothing || o.allMembersReady().Status != metav1.ConditionTrue {
-		return upgradeFacts{}
+		return upgradeState{}
 	}
 	steady := d.Reason == plan.ReasonSteady && o.upToDate().Status == metav1.ConditionTrue
 	levels, err := o.access.FeatureLevels(ctx, o.voterEndpoints())
 	switch {
 	case !steady && (err != nil || levels.Used >= levels.Supported):
-		return upgradeFacts{level: levels.Used} // the members may be about to run another version
+		return upgradeState{level: levels.Used} // the members may be about to run another version
 	case err != nil:
-		return upgradeFacts{condition: kube.Unknown(reasonLevelUnknown, err.Error())}
+		return upgradeState{condition: kube.Unknown(reasonLevelUnknown, err.Error())}
 	case levels.Used >= levels.Supported:
 		return upgradeFinished(levels.Used)
 	}
@@ -61,7 +61,7 @@ func (r *Reconciler) finishUpgrade(ctx context.Context, o *observation, d plan.D
 	}
 	level, err := o.access.FinishUpgrade(ctx, o.voterEndpoints())
 	if err != nil { // the request may have taken effect; the next reconcile finds out
-		return upgradeFacts{levels.Used, kube.Unknown("ActionFailed", err.Error())}
+		return upgradeState{levels.Used, kube.Unknown("ActionFailed", err.Error())}
 	}
 	ctrl.LoggerFrom(ctx).Info("upgrade finished", "version", version, "featureLevel", level)
 	r.Events.Eventf(o.cluster, nil, corev1.EventTypeNormal, v1alpha1.ConditionUpgradeFinished, "FinishUpgrade",
@@ -73,13 +73,13 @@ func approvesUpgrade(u *v1alpha1.UpdateSpec, version string) bool {
 	return u != nil && u.FinishUpgrade != "" && strings.TrimPrefix(u.FinishUpgrade, "v") == strings.TrimPrefix(version, "v")
 }
 
-func rollbackPossible(l member.FeatureLevels, next string) upgradeFacts {
-	return upgradeFacts{l.Used, kube.False(reasonRollbackPossible,
-		fmt.Sprintf("the cluster uses feature level %d of %d, and can still be rolled back; %s", l.Used, l.Supported, next))}
+func rollbackPossible(l member.FeatureLevels, advice string) upgradeState {
+	return upgradeState{l.Used, kube.False(reasonRollbackPossible,
+		fmt.Sprintf("the cluster uses feature level %d of %d, and can still be rolled back; %s", l.Used, l.Supported, advice))}
 }
 
-func upgradeFinished(level uint32) upgradeFacts {
-	return upgradeFacts{level, kube.True(reasonUpgradeFinished, fmt.Sprintf("the cluster uses feature level %d, the newest that its members support", level))}
+func upgradeFinished(level uint32) upgradeState {
+	return upgradeState{level, kube.True(reasonUpgradeFinished, fmt.Sprintf("the cluster uses feature level %d, the newest that its members support", level))}
 }
 
 // reportUpgrade adds the feature level and the condition UpgradeFinished to a status.

@@ -25,7 +25,7 @@ func clusterOf(_ context.Context, o client.Object) []reconcile.Request {
 
 // clustersForSecret maps a Secret to the clusters that read it, so that a change to the Secret takes effect
 // immediately.
-func (r *Reconciler) clustersReading(ctx context.Context, o client.Object) []reconcile.Request {
+func (r *Reconciler) clustersForSecret(ctx context.Context, o client.Object) []reconcile.Request {
 	list := &v1alpha1.MetaStoreClusterList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(o.GetNamespace())); err != nil {
 		ctrl.LoggerFrom(ctx).Error(err, "failed to list the clusters that reference a Secret", "secret", o.GetName())
@@ -34,7 +34,7 @@ func (r *Reconciler) clustersReading(ctx context.Context, o client.Object) []rec
 	var out []reconcile.Request
 	for i := range list.Items {
 		c := &list.Items[i]
-		if slices.Contains(secretsOf(c), o.GetName()) {
+		if slices.Contains(referencedSecrets(c), o.GetName()) {
 			out = append(out, reconcile.Request{NamespacedName: types.NamespacedName{Namespace: c.Namespace, Name: c.Name}})
 		}
 	}
@@ -42,20 +42,20 @@ func (r *Reconciler) clustersReading(ctx context.Context, o client.Object) []rec
 }
 
 // referencedSecrets returns the names of the Secrets that the operator reads for a cluster.
-func secretsOf(c *v1alpha1.MetaStoreCluster) []string {
+func referencedSecrets(c *v1alpha1.MetaStoreCluster) []string {
 	var out []string
 	if t := c.Spec.TLS; t != nil {
-		out = append(out, ownSecrets(c)...)
+		out = append(out, managedSecretNames(c)...)
 		if t.Client != nil {
-			out = append(out, named(t.Client.OperatorSecretRef)...)
+			out = append(out, secretRefNames(t.Client.OperatorSecretRef)...)
 		}
 	}
 	if a := c.Spec.Auth; a != nil {
 		out = append(out, resources.CredentialsName(c.Name), a.RootCredentialsSecretRef.Name)
 	}
-	for _, e := range bothEnds {
-		if source := sourceOf(c, e); source != nil {
-			out = append(out, named(source.SecretRef)...)
+	for _, e := range clientAndPeer {
+		if source := certSource(c, e); source != nil {
+			out = append(out, secretRefNames(source.SecretRef)...)
 			if source.CertManager != nil {
 				out = append(out, resources.CertificateName(c.Name, string(e)), resources.CertificateName(c.Name, operatorCertificate))
 			}
@@ -65,15 +65,15 @@ func secretsOf(c *v1alpha1.MetaStoreCluster) []string {
 }
 
 // managedSecretNames returns the names of the Secrets that the operator writes for a cluster.
-func ownSecrets(c *v1alpha1.MetaStoreCluster) []string {
+func managedSecretNames(c *v1alpha1.MetaStoreCluster) []string {
 	members, clients := resources.CertificatesName(c.Name), resources.ClientSecretName(c.Name)
 	return []string{
-		members, resources.SecondSecretName(c.Name, members), clients, resources.SecondSecretName(c.Name, clients),
-		resources.AuthorityName(c.Name), resources.CredentialsName(c.Name),
+		members, resources.FallbackSecretName(c.Name, members), clients, resources.FallbackSecretName(c.Name, clients),
+		resources.CASecretName(c.Name), resources.CredentialsName(c.Name),
 	}
 }
 
-func named(ref *v1alpha1.SecretRef) []string {
+func secretRefNames(ref *v1alpha1.SecretRef) []string {
 	if ref == nil {
 		return nil
 	}

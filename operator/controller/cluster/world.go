@@ -22,73 +22,73 @@ import (
 )
 
 // buildWorld converts the observation to the planner's input.
-func (r *Reconciler) makeWorld(ctx context.Context, o *observation) error {
+func (r *Reconciler) buildState(ctx context.Context, o *observation) error {
 	c := o.cluster
-	o.world = plan.World{
+	o.world = plan.State{
 		Now: o.now, Limits: r.Limits, Deleting: c.DeletionTimestamp != nil,
 		TLS: o.planTLS(), Auth: o.planAuth(),
-		Spec: specFacts(&o.grown.Spec),
+		Spec: planSpec(&o.expanded.Spec),
 		Pods: map[int]plan.Pod{}, Volumes: map[int]plan.Volume{},
-		ListKnown: o.view.ListErr == nil && len(o.view.Members) > 0,
-		ClusterID: o.view.ClusterID, KnownClusterID: parseID(c.Status.ClusterID),
+		MembershipKnown: o.view.ListErr == nil && len(o.view.Members) > 0,
+		ClusterID:       o.view.ClusterID, StatusClusterID: parseID(c.Status.ClusterID),
 		Operation: o.lastOperation(), Leftover: o.leftover(),
 	}
 	w := &o.world
-	if o.invalid != nil {
-		w.SpecError = o.invalid.Error()
+	if o.specErr != nil {
+		w.SpecError = o.specErr.Error()
 	}
-	if w.ListKnown {
-		w.Members = o.memberFacts()
+	if w.MembershipKnown {
+		w.Members = o.memberStates()
 	}
 	for ordinal, p := range o.pods {
-		f := podFacts(p)
-		if err := r.nodeFacts(ctx, o.now, p.Spec.NodeName, &f); err != nil {
+		f := podState(p)
+		if err := r.fillNodeState(ctx, o.now, p.Spec.NodeName, &f); err != nil {
 			return fmt.Errorf("get node %s: %w", p.Spec.NodeName, err)
 		}
 		w.Pods[ordinal] = f
 	}
-	for ordinal, claim := range o.claims {
-		f, err := r.volumeFacts(ctx, claim, w.Spec.VolumeBytes, c.Spec.Storage.AutoGrow != nil)
+	for ordinal, pvc := range o.pvcs {
+		f, err := r.volumeState(ctx, pvc, w.Spec.VolumeBytes, c.Spec.Storage.AutoGrow != nil)
 		if err != nil {
-			return fmt.Errorf("get storage class of %s: %w", claim.Name, err)
+			return fmt.Errorf("get storage class of %s: %w", pvc.Name, err)
 		}
-		if f.OtherClass = o.otherClass(claim.Spec.StorageClassName); f.OtherClass && w.ClassMissing == "" {
-			if w.ClassMissing, err = r.unknownClass(ctx, c.Spec.Storage.StorageClassName); err != nil {
+		if f.StorageClassDiffers = o.storageClassDiffers(pvc.Spec.StorageClassName); f.StorageClassDiffers && w.StorageClassError == "" {
+			if w.StorageClassError, err = r.checkStorageClass(ctx, c.Spec.Storage.StorageClassName); err != nil {
 				return fmt.Errorf("get the storage class in the spec: %w", err)
 			}
 		}
 		if !w.Pods[ordinal].Ready {
-			if f.NodeGone, err = r.boundToLostNode(ctx, claim); err != nil {
+			if f.NodeGone, err = r.boundToLostNode(ctx, pvc); err != nil {
 				return err
 			}
 		}
-		f.Owned, f.HasFinalizer = ownedBy(claim, c), isHeld(claim)
-		f.Unmarked = len(resources.KeepFromArgoCD(claim.Annotations))+len(missingLabels(c, claim)) > 0
+		f.Owned, f.HasFinalizer = ownedBy(pvc, c), hasBackupFinalizer(pvc)
+		f.MissingMetadata = len(resources.MissingArgoCDAnnotations(pvc.Annotations))+len(missingLabels(c, pvc)) > 0
 		w.Volumes[ordinal] = f
 	}
-	o.growthFacts(r.Limits.GrowTimeout)
-	if err := r.restoreFacts(ctx, o); err != nil {
+	o.fillExpansionState(r.Limits.OnlineExpansionTimeout)
+	if err := r.fillRestoreState(ctx, o); err != nil {
 		return err
 	}
-	o.backupFacts()
+	o.fillBackupState()
 	w.KeyspaceBackups = r.keyspaceBackups(ctx, o)
 	if err := r.checkBackups(ctx, o); err != nil {
 		return err
 	}
-	if err := r.namespaceFacts(ctx, o); err != nil {
+	if err := r.fillNamespaceState(ctx, o); err != nil {
 		return err
 	}
-	o.recoveryFacts()
-	o.storageFacts()
-	return r.compare(ctx, o)
+	o.fillRecoveryState()
+	o.fillStorageState()
+	return r.diff(ctx, o)
 }
 
-func repairSpec(s *v1alpha1.RepairSpec) plan.Repair {
+func planRepair(s *v1alpha1.RepairSpec) plan.Repair {
 	if s == nil {
 		return plan.Repair{}
 	}
 	r := plan.Repair{
-		Manual: s.Mode == v1alpha1.RepairManual, ReplaceLost: s.LostNode == v1alpha1.LostNodeReplace,
+		Manual: s.Mode == v1alpha1.RepairManual, ReplaceOnLostNode: s.LostNode == v1alpha1.LostNodeReplace,
 		RecoverQuorum: s.QuorumLoss == v1alpha1.QuorumLossRecover,
 	}
 	if s.GracePeriod != nil {
@@ -98,11 +98,11 @@ func repairSpec(s *v1alpha1.RepairSpec) plan.Repair {
 }
 
 // planSpec converts the spec to the planner's input.
-func specFacts(s *v1alpha1.MetaStoreClusterSpec) plan.Spec {
+func planSpec(s *v1alpha1.MetaStoreClusterSpec) plan.Spec {
 	f := plan.Spec{
 		Replicas: int(s.Replicas), VolumeBytes: s.Storage.Size.Value(),
 		Paused: s.Paused, Hibernated: s.Hibernated,
-		Repair: repairSpec(s.Repair),
+		Repair: planRepair(s.Repair),
 	}
 	if u := s.Update; u != nil {
 		f.OnDelete = u.Strategy == v1alpha1.UpdateOnDelete
@@ -114,10 +114,10 @@ func specFacts(s *v1alpha1.MetaStoreClusterSpec) plan.Spec {
 // bootstrapped reports whether the cluster has ever served. The evidence is a responding quorum, a member ID
 // on a PVC, a ConfigMap with the cluster state "existing", or the status.
 func (o *observation) bootstrapped() bool {
-	if o.world.ListKnown || o.cluster.Status.ClusterID != "" || holdsRestored(RestoreMark(o.claims[Seed])) {
+	if o.world.MembershipKnown || o.cluster.Status.ClusterID != "" || holdsRestoredData(RestoreMark(o.pvcs[SeedOrdinal])) {
 		return true
 	}
-	if first := o.claims[Seed]; first != nil && RestoreMark(first) == nil && restoredBy(nil, first.Annotations[resources.AnnotationToken]) {
+	if first := o.pvcs[SeedOrdinal]; first != nil && RestoreMark(first) == nil && restoredBy(nil, first.Annotations[resources.AnnotationToken]) {
 		return true // a restore has finished on this PVC, possibly before any member was recorded
 	}
 	for _, v := range o.world.Volumes {
@@ -128,7 +128,7 @@ func (o *observation) bootstrapped() bool {
 	if o.cluster.Spec.Bootstrap != nil {
 		return false // its ConfigMap says "existing" from the start, and the restore may still fail
 	}
-	for _, e := range o.writtenEntries() {
+	for _, e := range o.existingMemberConfigs() {
 		if !e.NewCluster {
 			return true
 		}
@@ -137,67 +137,69 @@ func (o *observation) bootstrapped() bool {
 }
 
 // diff finds the objects that must be applied.
-func (r *Reconciler) compare(ctx context.Context, o *observation) error {
-	if o.set != nil {
+func (r *Reconciler) diff(ctx context.Context, o *observation) error {
+	if o.statefulSet != nil {
 		o.world.StatefulSet = &plan.StatefulSet{
-			Replicas:     int(replicasOf(o.set)),
-			Observed:     o.set.Status.ObservedGeneration >= o.set.Generation,
-			Revision:     o.set.Status.UpdateRevision,
-			Terminating:  o.set.DeletionTimestamp != nil,
-			ClaimsDiffer: o.claimsDiffer(),
-			Modes:        resources.Modes(o.set.Spec.Template.Annotations),
+			Replicas:             int(replicasOf(o.statefulSet)),
+			Observed:             o.statefulSet.Status.ObservedGeneration >= o.statefulSet.Generation,
+			Revision:             o.statefulSet.Status.UpdateRevision,
+			Terminating:          o.statefulSet.DeletionTimestamp != nil,
+			ClaimTemplateDiffers: o.claimTemplateDiffers(),
+			Modes:                resources.TLSModesFromAnnotations(o.statefulSet.Spec.Template.Annotations),
 		}
 		var err error
-		if o.world.StatefulSet.Refused, err = r.podRefusal(ctx, o); err != nil {
+		if o.world.StatefulSet.PodCreateError, err = r.podCreateError(ctx, o); err != nil {
 			return err
 		}
 	}
 	o.modes, o.domains = plan.NextTLSModes(&o.world), r.keyspaceDomains(ctx, o)
-	if o.set != nil {
-		o.world.StatefulSet.Differs = o.invalid == nil && r.differsNow(o, setObject(o), r.setWithReplicas(o, int(replicasOf(o.set))), o.set)
+	if o.statefulSet != nil {
+		o.world.StatefulSet.Differs = o.specErr == nil && r.needsApply(o, statefulSetKey(o), r.desiredStatefulSet(o, int(replicasOf(o.statefulSet))), o.statefulSet)
 	}
-	o.world.SettingsDiffer = o.invalid == nil && r.differsNow(o, settingsObject(o), r.wantedSettings(o), o.settings)
-	return r.compareObjects(ctx, o)
+	o.world.ConfigMapDiffers = o.specErr == nil && r.needsApply(o, configMapKey(o), r.desiredConfigMap(o), o.configMap)
+	return r.diffObjects(ctx, o)
 }
 
-func (r *Reconciler) compareObjects(ctx context.Context, o *observation) error {
+func (r *Reconciler) diffObjects(ctx context.Context, o *observation) error {
 	b, name := r.builder(o), o.cluster.Name
-	peers, err := fetchOwn(ctx, r, o, "Service", resources.PeerServiceName(name), &corev1.Service{})
+	peers, err := fetchManaged(ctx, r, o, "Service", resources.PeerServiceName(name), &corev1.Service{})
 	if err != nil {
 		return err
 	}
-	r.want(o, "Service/", kube.Stamp(b.PeerService()), peers)
+	r.queueIfChanged(o, "Service/", kube.WithAppliedHash(b.PeerService()), peers)
 	// Members can run without the objects below.
-	o.world.NamesTaken = o.takenNames()
-	clients, err := fetchOwn(ctx, r, o, "Service", resources.ClientServiceName(name), &corev1.Service{})
+	o.world.NameConflicts = o.nameConflictMessage()
+	clients, err := fetchManaged(ctx, r, o, "Service", resources.ClientServiceName(name), &corev1.Service{})
 	if err != nil {
 		return err
 	}
-	r.want(o, "Service/", kube.Stamp(b.ClientService()), clients)
-	budget, err := fetchOwn(ctx, r, o, "PodDisruptionBudget", resources.BudgetName(name), &policyv1.PodDisruptionBudget{})
+	r.queueIfChanged(o, "Service/", kube.WithAppliedHash(b.ClientService()), clients)
+	budget, err := fetchManaged(ctx, r, o, "PodDisruptionBudget", resources.PDBName(name), &policyv1.PodDisruptionBudget{})
 	if err != nil {
 		return err
 	}
-	if atRisk := o.world.DataAtRisk(); budget == nil || o.world.ListKnown || atRisk {
-		r.want(o, "PodDisruptionBudget/", kube.Stamp(b.PodDisruptionBudget(o.voters(), atRisk)), budget)
+	if atRisk := o.world.DataAtRisk(); budget == nil || o.world.MembershipKnown || atRisk {
+		r.queueIfChanged(o, "PodDisruptionBudget/", kube.WithAppliedHash(b.PodDisruptionBudget(o.voters(), atRisk)), budget)
 	}
-	r.comparePolicy(ctx, o)
-	r.compareKeyspaces(ctx, o, clients)
-	o.world.ObjectsToApply, o.world.ContestedObjects = o.order, o.contested
+	r.diffPolicy(ctx, o)
+	r.diffKeyspaceDNS(ctx, o, clients)
+	o.world.ObjectsToApply, o.world.ContestedObjects = o.applyOrder, o.contested
 	return nil
 }
 
 // statefulSetKey and configMapKey return the "Kind/name" of the two objects that have their own planner
 // steps.
-func setObject(o *observation) string { return "StatefulSet/" + resources.SetName(o.cluster.Name) }
-func settingsObject(o *observation) string {
-	return "ConfigMap/" + resources.MembersName(o.cluster.Name)
+func statefulSetKey(o *observation) string {
+	return "StatefulSet/" + resources.StatefulSetName(o.cluster.Name)
+}
+func configMapKey(o *observation) string {
+	return "ConfigMap/" + resources.ConfigMapName(o.cluster.Name)
 }
 
 // needsApply reports whether an object must be applied now. An object that someone else keeps reverting is
 // recorded as contested during the backoff between attempts.
-func (r *Reconciler) differsNow(o *observation, name string, wanted, live client.Object) bool {
-	apply, contest := r.contests.Differs(client.ObjectKeyFromObject(o.cluster), name, wanted, live, o.now)
+func (r *Reconciler) needsApply(o *observation, name string, desired, live client.Object) bool {
+	apply, contest := r.contests.NeedsApply(client.ObjectKeyFromObject(o.cluster), name, desired, live, o.now)
 	if contest != "" {
 		o.contested = append(o.contested, contest)
 	}
@@ -206,22 +208,22 @@ func (r *Reconciler) differsNow(o *observation, name string, wanted, live client
 
 // queueIfChanged queues an object for applying if it is missing or out of date, unless an unmanaged object
 // has its name.
-func (r *Reconciler) want(o *observation, kind string, wanted, live client.Object) {
-	if name := kind + wanted.GetName(); !slices.Contains(o.taken, name) && r.differsNow(o, name, wanted, live) {
-		o.wantObject(name, wanted)
+func (r *Reconciler) queueIfChanged(o *observation, kind string, desired, live client.Object) {
+	if name := kind + desired.GetName(); !slices.Contains(o.conflicts, name) && r.needsApply(o, name, desired, live) {
+		o.queueObject(name, desired)
 	}
 }
 
-func (o *observation) wantObject(name string, wanted client.Object) {
-	if o.wanted[name] == nil {
-		o.order = append(o.order, name)
+func (o *observation) queueObject(name string, desired client.Object) {
+	if o.toApply[name] == nil {
+		o.applyOrder = append(o.applyOrder, name)
 	}
-	o.wanted[name] = wanted
+	o.toApply[name] = desired
 }
 
 // voters returns the number of voters, or the desired number if the membership is unknown.
 func (o *observation) voters() int {
-	if !o.world.ListKnown {
+	if !o.world.MembershipKnown {
 		return o.world.Spec.Replicas
 	}
 	n := 0
@@ -234,22 +236,22 @@ func (o *observation) voters() int {
 }
 
 func (r *Reconciler) builder(o *observation) resources.Builder {
-	return resources.For(o.grown, r.defaultImage(o), o.tuning).WithModes(o.modes).WithCertificates(o.tls.mounted).
-		WithKeyspaceDomains(o.domains).WithAdministrators(o.administratorsMounted()).WithUsers(r.Users, slices.Collect(maps.Values(o.pods))...)
+	return resources.NewBuilder(o.expanded, r.defaultImage(o), o.tuning).WithTLSModes(o.modes).WithCertificates(o.tls.mountedName).
+		WithKeyspaceDomains(o.domains).WithAdminCA(o.adminCAMounted()).WithUIDPolicy(r.UIDPolicy, slices.Collect(maps.Values(o.pods))...)
 }
 
 // desiredConfigMap returns the ConfigMap with the members' startup configuration, built from
 // plan.MemberConfigs. While the membership is unknown, the existing entries are kept.
-func (r *Reconciler) wantedSettings(o *observation) *corev1.ConfigMap {
+func (r *Reconciler) desiredConfigMap(o *observation) *corev1.ConfigMap {
 	entries, ok := plan.MemberConfigs(o.world)
-	if written := o.writtenEntries(); !ok && len(written) > 0 && o.world.SettingsRecovery == "" && SettingsToken(o.settings) == o.token() {
+	if written := o.existingMemberConfigs(); !ok && len(written) > 0 && o.world.ConfiguredRecoveryID == "" && ConfigMapToken(o.configMap) == o.clusterToken() {
 		entries = written
 	}
 	members := make([]resources.MemberConfig, 0, len(entries))
 	for _, e := range entries {
-		members = append(members, resources.MemberConfig{Ordinal: e.Ordinal, NewCluster: e.NewCluster, Peers: e.Peers, RecoveryWord: e.RecoveryWord, TLSPeers: e.TLSPeers})
+		members = append(members, resources.MemberConfig{Ordinal: e.Ordinal, NewCluster: e.NewCluster, Peers: e.Peers, RecoveryID: e.RecoveryID, TLSPeers: e.TLSPeers})
 	}
-	return kube.Stamp(r.builder(o).WithToken(o.token()).Members(members, o.modesInUse()...))
+	return kube.WithAppliedHash(r.builder(o).WithToken(o.clusterToken()).ConfigMap(members, o.modesInUse()...))
 }
 
 // modesInUse returns the TLS modes of all pods and of the pod template. The ConfigMap has a configuration for
@@ -257,22 +259,22 @@ func (r *Reconciler) wantedSettings(o *observation) *corev1.ConfigMap {
 func (o *observation) modesInUse() []v1alpha1.TLSModes {
 	var out []v1alpha1.TLSModes
 	for _, ordinal := range ordinals(o.pods) {
-		out = append(out, o.modesOf(ordinal))
+		out = append(out, o.podTLSModes(ordinal))
 	}
-	if o.set != nil {
-		out = append(out, resources.Modes(o.set.Spec.Template.Annotations))
+	if o.statefulSet != nil {
+		out = append(out, resources.TLSModesFromAnnotations(o.statefulSet.Spec.Template.Annotations))
 	}
 	return out
 }
 
 // existingMemberConfigs parses the member configurations in the members' ConfigMap.
-func (o *observation) writtenEntries() []plan.MemberConfig {
-	if o.settings == nil {
+func (o *observation) existingMemberConfigs() []plan.MemberConfig {
+	if o.configMap == nil {
 		return nil
 	}
 	var out []plan.MemberConfig
-	known := map[int]bool{} // a pod has one file per TLS mode in use
-	for _, key := range slices.Sorted(maps.Keys(o.settings.Data)) {
+	seen := map[int]bool{} // a pod has one file per TLS mode in use
+	for _, key := range slices.Sorted(maps.Keys(o.configMap.Data)) {
 		pod, _, _ := strings.Cut(key, ".")
 		ordinal, ok := resources.Ordinal(o.cluster.Name, pod)
 		var file struct {
@@ -280,11 +282,11 @@ func (o *observation) writtenEntries() []plan.MemberConfig {
 			State   string `json:"initial-cluster-state"`
 			Force   string `json:"force-new-cluster-once"`
 		}
-		if !ok || known[ordinal] || yaml.Unmarshal([]byte(o.settings.Data[key]), &file) != nil {
+		if !ok || seen[ordinal] || yaml.Unmarshal([]byte(o.configMap.Data[key]), &file) != nil {
 			continue
 		}
-		known[ordinal] = true
-		e := plan.MemberConfig{Ordinal: ordinal, NewCluster: file.State == "new", RecoveryWord: file.Force}
+		seen[ordinal] = true
+		e := plan.MemberConfig{Ordinal: ordinal, NewCluster: file.State == "new", RecoveryID: file.Force}
 		for _, peer := range strings.Split(file.Cluster, ",") {
 			name, url, _ := strings.Cut(peer, "=")
 			p, ok := resources.Ordinal(o.cluster.Name, name)
@@ -303,15 +305,15 @@ func (o *observation) writtenEntries() []plan.MemberConfig {
 
 // desiredStatefulSet returns the desired StatefulSet. It keeps the volume claim templates of the live
 // StatefulSet, because they are immutable.
-func (r *Reconciler) setWithReplicas(o *observation, replicas int) *appsv1.StatefulSet {
-	set := r.builder(o).WithToken(o.token()).WithArchitectures(r.nextArchitectures(o)).StatefulSet(replicas)
+func (r *Reconciler) desiredStatefulSet(o *observation, replicas int) *appsv1.StatefulSet {
+	set := r.builder(o).WithToken(o.clusterToken()).WithArchitectures(r.nextArchitectures(o)).StatefulSet(replicas)
 	if o.keepsImage() {
 		setImage(&set.Spec.Template.Spec, o.appliedImage())
 	}
-	set.Annotations = o.withImageNote(set.Annotations, containerImage(&set.Spec.Template.Spec))
-	set = kube.Stamp(set)
-	if o.set != nil {
-		set.Spec.VolumeClaimTemplates = o.set.Spec.DeepCopy().VolumeClaimTemplates
+	set.Annotations = o.withImageAnnotation(set.Annotations, containerImage(&set.Spec.Template.Spec))
+	set = kube.WithAppliedHash(set)
+	if o.statefulSet != nil {
+		set.Spec.VolumeClaimTemplates = o.statefulSet.Spec.DeepCopy().VolumeClaimTemplates
 	}
 	return set
 }

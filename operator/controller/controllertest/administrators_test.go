@@ -17,10 +17,10 @@ var _ = Describe("A client of a cluster with keyspaces", func() {
 	It("references only mounted files, even if an unmanaged Secret has the name of the CA Secret", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
-		theirs := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "x-ca"}, Data: map[string][]byte{"a": []byte("b")}}
-		Expect(kube.Create(ctx, theirs)).To(Succeed())
-		f.writeSecret("mine", authority(), f.memberNames()...)
-		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, mine))
+		unmanaged := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "x-ca"}, Data: map[string][]byte{"a": []byte("b")}}
+		Expect(kube.Create(ctx, unmanaged)).To(Succeed())
+		f.writeTLSSecret("mine", newUserCA(), f.memberDNSNames()...)
+		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, userSecretSource))
 		f.awaitReady()
 		// missing returns the files that the member config references but the mounted Secret lacks.
 		missing := func(g Gomega) (out []string) {
@@ -44,12 +44,12 @@ var _ = Describe("A client of a cluster with keyspaces", func() {
 		}
 
 		f.edit(withKeyspaces)
-		Eventually(knows(resources.AnnotationKeyspaces)).WithTimeout(patience).Should(Succeed())
+		Eventually(knows(resources.AnnotationKeyspaces)).WithTimeout(waitTimeout).Should(Succeed())
 		Expect(f.condition(v1alpha1.ConditionTLSReady)).To(ContainSubstring("Secret x-ca already exists and is not managed by the operator"))
-		Expect(f.pods()["x-0"].Annotations).NotTo(HaveKey(resources.AnnotationAdministrators))
+		Expect(f.pods()["x-0"].Annotations).NotTo(HaveKey(resources.AnnotationAdminCA))
 
-		Expect(kube.Delete(ctx, theirs)).To(Succeed())
-		Eventually(knows(resources.AnnotationAdministrators)).WithTimeout(patience).Should(Succeed())
+		Expect(kube.Delete(ctx, unmanaged)).To(Succeed())
+		Eventually(knows(resources.AnnotationAdminCA)).WithTimeout(waitTimeout).Should(Succeed())
 		f.awaitReady()
 		Expect(f.cluster().Status.TLS.Administrators).To(BeTrue())
 	})

@@ -23,30 +23,30 @@ type applyLog struct {
 	applied map[string][]byte
 	writes  map[string]int
 	// repeats counts the no-op writes, which the operator makes while its cache is stale.
-	repeats  map[string]int
-	versions map[string]string
-	looked   int
+	repeats    map[string]int
+	versions   map[string]string
+	reconciles int
 }
 
 // startOperatorWithApplyLog starts an operator whose writes are recorded.
-func (f *fixture) startLogged() *applyLog {
+func (f *fixture) startOperatorWithApplyLog() *applyLog {
 	GinkgoHelper()
 	l := &applyLog{applied: map[string][]byte{}, writes: map[string]int{}, repeats: map[string]int{}, versions: map[string]string{}}
-	config := rest.CopyConfig(shipped)
-	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return l.before(next) })
+	config := rest.CopyConfig(operatorConfig)
+	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return l.wrapTransport(next) })
 	mgr := newManager(config, f.namespace)
 	r := f.reconciler(mgr.GetClient(), mgr.GetAPIReader(), f.fake)
 	r.Now = func() time.Time {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.looked++
+		l.reconciles++
 		return time.Now()
 	}
 	f.run(mgr, r)
 	return l
 }
 
-func (l *applyLog) before(next http.RoundTripper) http.RoundTripper {
+func (l *applyLog) wrapTransport(next http.RoundTripper) http.RoundTripper {
 	return roundTripper(func(r *http.Request) (*http.Response, error) {
 		kind, name := path.Base(path.Dir(r.URL.Path)), path.Base(r.URL.Path)
 		if r.Method == http.MethodGet || !slices.Contains([]string{"statefulsets", "services", "configmaps", "poddisruptionbudgets", "networkpolicies", "secrets"}, kind) {
@@ -57,32 +57,32 @@ func (l *applyLog) before(next http.RoundTripper) http.RoundTripper {
 			return nil, err
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
-		answer, err := next.RoundTrip(r)
+		resp, err := next.RoundTrip(r)
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.writes[kind+"/"+name]++
-		if err == nil && l.repeated(kind+"/"+name, answer) {
+		if err == nil && l.isRepeat(kind+"/"+name, resp) {
 			l.repeats[kind+"/"+name]++
 		}
-		if err == nil && answer.StatusCode < 300 && strings.Contains(r.Header.Get("Content-Type"), "apply-patch") {
+		if err == nil && resp.StatusCode < 300 && strings.Contains(r.Header.Get("Content-Type"), "apply-patch") {
 			l.applied[kind+"/"+name] = body
 		}
-		return answer, err
+		return resp, err
 	})
 }
 
 // isRepeat reports whether a write failed with a conflict or changed nothing.
-func (l *applyLog) repeated(object string, answer *http.Response) bool {
-	body, err := io.ReadAll(answer.Body)
-	answer.Body = io.NopCloser(bytes.NewReader(body))
+func (l *applyLog) isRepeat(object string, resp *http.Response) bool {
+	body, err := io.ReadAll(resp.Body)
+	resp.Body = io.NopCloser(bytes.NewReader(body))
 	var written struct {
 		Metadata struct{ ResourceVersion string }
 	}
 	if err != nil || json.Unmarshal(body, &written) != nil { // some responses are not JSON
 		return false
 	}
-	if answer.StatusCode >= http.StatusBadRequest {
-		return answer.StatusCode == http.StatusConflict
+	if resp.StatusCode >= http.StatusBadRequest {
+		return resp.StatusCode == http.StatusConflict
 	}
 	before := l.versions[object]
 	l.versions[object] = written.Metadata.ResourceVersion
@@ -119,8 +119,8 @@ func (l *applyLog) bodies() map[string][]byte {
 	return maps.Clone(l.applied)
 }
 
-func (l *applyLog) looks() int {
+func (l *applyLog) reconcileCount() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.looked
+	return l.reconciles
 }

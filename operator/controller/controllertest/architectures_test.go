@@ -14,27 +14,27 @@ var _ = Describe("The node architectures allowed for members", func() {
 		f := newFixture(ctx)
 		f.bootstrap(1)
 		nodes := func() []string {
-			return f.set().Spec.Template.Spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms[0].MatchExpressions[0].Values
+			return f.statefulSet().Spec.Template.Spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms[0].MatchExpressions[0].Values
 		}
 		Expect(nodes()).To(Equal([]string{runtime.GOARCH}))
 		Expect(f.cluster().Status.Architectures).To(Equal(nodes()))
 
-		counted := counting(kube, f.fake)
-		later := f.reconciler(counted, kube, counted.access())
+		recorder := newCallRecorder(kube, f.fake)
+		later := f.reconciler(recorder, kube, recorder.access())
 		later.Architectures = []string{"amd64", "arm64"}
-		pass := func() {
+		reconcileOnce := func() {
 			GinkgoHelper()
 			_, err := later.Reconcile(ctx, request(f))
 			Expect(err).NotTo(HaveOccurred())
 		}
-		pass()
-		Expect(counted.calls()).To(BeEmpty())
+		reconcileOnce()
+		Expect(recorder.calls()).To(BeEmpty())
 
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Version = "1.4.9" })
 		Eventually(func() []string {
-			pass()
+			reconcileOnce()
 			return f.cluster().Status.Architectures
-		}).WithTimeout(patience).Should(Equal(later.Architectures))
+		}).WithTimeout(waitTimeout).Should(Equal(later.Architectures))
 		Expect(nodes()).To(Equal(later.Architectures))
 	})
 })

@@ -12,16 +12,16 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-func (c countedMembers) EnableAuth(ctx context.Context, e []string, password string) error {
-	return c.n.count("enable", "auth", c.n.members.EnableAuth(ctx, e, password))
+func (c recordingMembers) EnableAuth(ctx context.Context, e []string, password string) error {
+	return c.recorder.record("enable", "auth", c.recorder.members.EnableAuth(ctx, e, password))
 }
 
-func (c countedMembers) DisableAuth(ctx context.Context, e []string) error {
-	return c.n.count("disable", "auth", c.n.members.DisableAuth(ctx, e))
+func (c recordingMembers) DisableAuth(ctx context.Context, e []string) error {
+	return c.recorder.record("disable", "auth", c.recorder.members.DisableAuth(ctx, e))
 }
 
-func (c countedMembers) ChangePassword(ctx context.Context, e []string, password string) error {
-	return c.n.count("change", "password", c.n.members.ChangePassword(ctx, e, password))
+func (c recordingMembers) ChangePassword(ctx context.Context, e []string, password string) error {
+	return c.recorder.record("change", "password", c.recorder.members.ChangePassword(ctx, e, password))
 }
 
 func withAuth(c *v1alpha1.MetaStoreCluster) {
@@ -45,19 +45,19 @@ func (f *fixture) writePassword(password string) {
 
 // awaitAuth waits until the cluster is Ready and authentication is enabled with the given root password. An
 // empty password expects authentication to be disabled.
-func (f *fixture) expectUsers(password string) {
+func (f *fixture) awaitAuth(password string) {
 	GinkgoHelper()
 	Eventually(func(g Gomega) {
-		enabled, now := f.fake.Users()
+		enabled, now := f.fake.Auth()
 		g.Expect(enabled).To(Equal(password != ""))
-		g.Expect(f.unsettled()).To(BeEmpty())
+		g.Expect(f.pollNotConvergedReason()).To(BeEmpty())
 		if password == "" {
 			g.Expect(f.condition(v1alpha1.ConditionAuthReady)).To(BeEmpty())
 			return
 		}
 		g.Expect(now).To(Equal(password))
 		g.Expect(f.condition(v1alpha1.ConditionAuthReady)).To(HavePrefix("True UsersChecked"))
-	}).WithTimeout(patience).Should(Succeed(), func() string {
+	}).WithTimeout(waitTimeout).Should(Succeed(), func() string {
 		return f.condition("Ready") + "\n" + f.condition("AuthReady")
 	})
 }
@@ -71,28 +71,28 @@ var _ = Describe("Authentication", func() {
 		f.ctx = ctx
 		stop := f.startOperator()
 		f.create(3, withAuth)
-		Eventually(stalled).WithTimeout(patience).Should(
+		Eventually(stalled).WithTimeout(waitTimeout).Should(
 			Equal("True CredentialsMissing: spec.auth.rootCredentialsSecretRef references Secret root, which does not exist; create it, or reference another Secret"))
 		Expect(f.pods()).To(BeEmpty(), "the cluster was bootstrapped without the requested authentication")
 		f.writePassword("")
-		Eventually(stalled).WithTimeout(patience).Should(ContainSubstring("has no password; add one under the key password"))
+		Eventually(stalled).WithTimeout(waitTimeout).Should(ContainSubstring("has no password; add one under the key password"))
 		f.writePassword("first")
 		f.awaitReady()
-		f.expectUsers("first")
+		f.awaitAuth("first")
 		f.writePassword("second")
-		f.expectUsers("second")
+		f.awaitAuth("second")
 		Expect(f.secret("x-auth").Data).To(Equal(map[string][]byte{"password": []byte("second")}))
 
 		By("deleting the Secret: the operator continues with its saved password")
 		Expect(kube.Delete(ctx, f.secret("root"))).To(Succeed())
-		Eventually(stalled).WithTimeout(patience).Should(ContainSubstring("does not exist"))
+		Eventually(stalled).WithTimeout(waitTimeout).Should(ContainSubstring("does not exist"))
 		Expect(f.condition(v1alpha1.ConditionAvailable)).To(HavePrefix("True"))
 		f.scale(1)
-		Eventually(func() int { return len(f.pods()) }).WithTimeout(patience).Should(Equal(1))
+		Eventually(func() int { return len(f.pods()) }).WithTimeout(waitTimeout).Should(Equal(1))
 		f.writePassword("third")
-		f.expectUsers("third")
+		f.awaitAuth("third")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Auth = nil })
-		f.expectUsers("")
+		f.awaitAuth("")
 		Expect(f.secret("x-auth").Data).To(BeEmpty())
 		stop()
 		f.expectNothingWritten()
@@ -103,15 +103,15 @@ var _ = Describe("Authentication", func() {
 		f.startOperator()
 		f.create(1)
 		f.awaitReady()
-		f.fake.SetUsers(true, "theirs")
-		Eventually(stalled).WithTimeout(patience).Should(HavePrefix("True CredentialsRefused: authentication is enabled, but the operator has no root password"))
+		f.fake.SetAuth(true, "theirs")
+		Eventually(stalled).WithTimeout(waitTimeout).Should(HavePrefix("True CredentialsRefused: authentication is enabled, but the operator has no root password"))
 		Expect(f.condition(v1alpha1.ConditionAvailable)).To(HavePrefix("Unknown"))
 		f.writePassword("wrong")
 		f.edit(withAuth)
-		Eventually(stalled).WithTimeout(patience).Should(HavePrefix("True CredentialsRefused: the members reject the root password in Secret root"))
+		Eventually(stalled).WithTimeout(waitTimeout).Should(HavePrefix("True CredentialsRefused: the members reject the root password in Secret root"))
 		Expect(f.condition(v1alpha1.ConditionAuthReady)).To(HavePrefix("False CredentialsRefused"))
 		f.writePassword("theirs")
-		f.expectUsers("theirs")
+		f.awaitAuth("theirs")
 		Expect(f.fake.Changes()).NotTo(ContainElement("change password"))
 	})
 })
@@ -124,15 +124,15 @@ var _ = Describe("An operator that crashes after each authentication RPC", func(
 		before := len(f.fake.Changes())
 
 		f.edit(withAuth)
-		died := f.passUntilReady()
+		crashedAfter := f.reconcileUntilReady()
 		f.writePassword("second")
-		died = append(died, f.passUntilReady()...)
+		crashedAfter = append(crashedAfter, f.reconcileUntilReady()...)
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Auth = nil })
-		died = append(died, f.passUntilReady()...)
+		crashedAfter = append(crashedAfter, f.reconcileUntilReady()...)
 
 		Expect(f.fake.Changes()[before:]).To(Equal([]string{"enable auth", "change password", "disable auth"}))
 		for _, call := range []string{"patch x-auth", "enable", "change", "disable", "status"} {
-			Expect(died).To(ContainElement(HavePrefix(call)))
+			Expect(crashedAfter).To(ContainElement(HavePrefix(call)))
 		}
 	})
 })

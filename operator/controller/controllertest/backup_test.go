@@ -23,12 +23,12 @@ import (
 )
 
 var _ = Describe("A backup", func() {
-	It("creates its PVC and completes with the manifest of its artifact", mainPath, func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves()
+	It("creates its PVC and completes with the manifest of its artifact", happyPath, func(ctx SpecContext) {
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster()
 		f.start()
-		f.take("a")
-		b := f.untilEnd("a", backup.Complete)
+		f.createBackup("a")
+		b := f.awaitOutcome("a", backup.Complete)
 		m := b.Status.Manifest
 		Expect(m).NotTo(BeNil())
 		Expect(m.Revision).To(BeEquivalentTo(42))
@@ -41,26 +41,26 @@ var _ = Describe("A backup", func() {
 		Expect(b.Status.ObservedGeneration).To(Equal(b.Generation))
 		Expect(meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionReady)).To(BeTrue())
 		Expect(meta.FindStatusCondition(b.Status.Conditions, v1alpha1.ConditionReconciling)).To(BeNil())
-		claim := &corev1.PersistentVolumeClaim{}
-		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "backups"}, claim)).To(Succeed())
-		Expect(claim.OwnerReferences).To(BeEmpty())
-		Expect(claim.Spec.Resources.Requests.Storage().String()).To(Equal("1Gi"))
+		pvc := &corev1.PersistentVolumeClaim{}
+		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "backups"}, pvc)).To(Succeed())
+		Expect(pvc.OwnerReferences).To(BeEmpty())
+		Expect(pvc.Spec.Resources.Requests.Storage().String()).To(Equal("1Gi"))
 		By("leaving nothing else behind")
-		Eventually(f.jobs).WithTimeout(patience).Should(BeEmpty())
+		Eventually(f.jobNames).WithTimeout(waitTimeout).Should(BeEmpty())
 		Expect(f.metric("metastore_operator_backups_total", "outcome")).To(HaveKeyWithValue("Complete", 1.0))
 		Expect(f.store.args[0]).To(ContainElements("--endpoints=http://x-0.x-peers."+f.namespace+".svc:2379", "--cluster-id=c1"))
-		Expect(f.events.actions()).NotTo(ContainElement(ContainSubstring("DropTake")), "cleaning up is no state change")
+		Expect(f.events.all()).NotTo(ContainElement(ContainSubstring("DropTake")), "cleaning up is no state change")
 		By("deleting the backup and retaining its artifact")
 		Expect(kube.Delete(ctx, b)).To(Succeed())
-		f.untilGone("a")
-		Expect(f.store.called()).To(Equal([]string{"take a"}))
+		f.awaitBackupGone("a")
+		Expect(f.store.recordedCalls()).To(Equal([]string{"take a"}))
 	})
 
 	It("is retried, and runs concurrently with other backups", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves()
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster()
 		refusals := map[string]int{}
-		f.store.change(func(verb string) string {
+		f.store.setHooks(func(verb string) string {
 			if refusals[verb]++; refusals[verb] == 1 {
 				return "Unreachable"
 			}
@@ -68,110 +68,110 @@ var _ = Describe("A backup", func() {
 		}, nil)
 		f.start()
 		for _, name := range []string{"a", "b", "c"} {
-			f.take(name)
+			f.createBackup(name)
 		}
 		for _, name := range []string{"a", "b", "c"} {
-			f.untilEnd(name, backup.Complete)
+			f.awaitOutcome(name, backup.Complete)
 		}
-		Expect(f.store.called()).To(HaveLen(4))
+		Expect(f.store.recordedCalls()).To(HaveLen(4))
 	})
 
 	It("reports that its pod cannot be created", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves()
-		f.limit("pods", "1", "1")
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster()
+		f.createQuota("pods", "1", "1")
 		f.start()
-		f.take("a")
+		f.createBackup("a")
 		Eventually(func(g Gomega) {
-			ready := meta.FindStatusCondition(f.get("a").Status.Conditions, v1alpha1.ConditionReady)
+			ready := meta.FindStatusCondition(f.getBackup("a").Status.Conditions, v1alpha1.ConditionReady)
 			g.Expect(ready).NotTo(BeNil())
 			g.Expect(ready.Reason).To(Equal(plan.ReasonPodForbidden))
 			g.Expect(ready.Message).To(ContainSubstring("exceeded quota: limit"))
-		}).WithTimeout(patience).Should(Succeed())
+		}).WithTimeout(waitTimeout).Should(Succeed())
 	})
 
-	It("deletes its artifact when it is deleted", mainPath, func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves()
-		f.keep()
+	It("deletes its artifact when it is deleted", happyPath, func(ctx SpecContext) {
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster()
+		f.addCompleteBackup()
 		f.start()
-		b := f.take("a", deleted)
-		artifact := f.untilEnd("a", backup.Complete).Status.Artifact
+		b := f.createBackup("a", withArtifactDeletion)
+		artifact := f.awaitOutcome("a", backup.Complete).Status.Artifact
 		Expect(f.store.has(artifact)).To(BeTrue())
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed()) // the deletion does not need the cluster
 		Expect(kube.Delete(ctx, b)).To(Succeed())
-		f.untilGone("a")
+		f.awaitBackupGone("a")
 		Expect(f.store.has(artifact)).To(BeFalse())
 	})
 
 	It("that failed deletes the partial artifact of a killed attempt", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves()
-		f.store.change(func(verb string) string {
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster()
+		f.store.setHooks(func(verb string) string {
 			if verb == "take" {
 				return "Unreachable"
 			}
 			return ""
 		}, nil)
 		f.start()
-		b := f.take("a", deleted, once)
-		artifact := f.untilEnd("a", backup.Failed).Status.Artifact
+		b := f.createBackup("a", withArtifactDeletion, withoutRetries)
+		artifact := f.awaitOutcome("a", backup.Failed).Status.Artifact
 		f.store.put(artifact, metav1.Now())
 		Expect(kube.Delete(ctx, b)).To(Succeed())
-		f.untilGone("a")
+		f.awaitBackupGone("a")
 		Expect(f.store.has(artifact)).To(BeFalse())
 		Expect(f.store.args[1]).To(ContainElement("--incomplete"))
 	})
 
 	It("is deleted when its TTL expires", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves()
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster()
 		f.start()
-		f.take("a", deleted, func(s *v1alpha1.MetaStoreBackupSpec) { s.TTLSecondsAfterFinished = ptr.To(int32(0)) })
-		f.untilGone("a")
-		Expect(f.store.called()).To(Equal([]string{"take a", "delete a"}))
+		f.createBackup("a", withArtifactDeletion, func(s *v1alpha1.MetaStoreBackupSpec) { s.TTLSecondsAfterFinished = ptr.To(int32(0)) })
+		f.awaitBackupGone("a")
+		Expect(f.store.recordedCalls()).To(Equal([]string{"take a", "delete a"}))
 	})
 
 	DescribeTable("outlives its TTL while a restore uses it", func(ctx SpecContext, byArtifact bool) {
-		f := newBackups(ctx)
-		f.serves()
-		source := ofBackup("a")
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster()
+		source := fromBackup("a")
 		if byArtifact {
 			source = func(s *v1alpha1.MetaStoreRestoreSpec) {
 				s.Source = &v1alpha1.RestoreSource{Artifact: &v1alpha1.ArtifactSource{
-					Destination: toClaim("backups", false), Name: f.namespace + "/" + f.name + "/a",
+					Destination: pvcDestination("backups", false), Name: f.namespace + "/" + f.name + "/a",
 				}}
 			}
 		}
-		f.restore(v1alpha1.RestoreInPlace, source)
+		f.createRestore(v1alpha1.RestoreInPlace, source)
 		f.start()
-		f.take("a", func(s *v1alpha1.MetaStoreBackupSpec) { s.TTLSecondsAfterFinished = ptr.To(int32(0)) })
-		f.untilEnd("a", backup.Complete)
-		Eventually(f.jobs).WithTimeout(patience).Should(BeEmpty())
-		Consistently(func() *metav1.Time { return f.get("a").DeletionTimestamp }).WithTimeout(time.Second).Should(BeNil())
+		f.createBackup("a", func(s *v1alpha1.MetaStoreBackupSpec) { s.TTLSecondsAfterFinished = ptr.To(int32(0)) })
+		f.awaitOutcome("a", backup.Complete)
+		Eventually(f.jobNames).WithTimeout(waitTimeout).Should(BeEmpty())
+		Consistently(func() *metav1.Time { return f.getBackup("a").DeletionTimestamp }).WithTimeout(time.Second).Should(BeNil())
 	}, Entry("referenced by name", false), Entry("referenced by artifact", true))
 
 	It("is deleted even if its artifact cannot be, and reports the orphaned artifact", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves()
-		f.keep()
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster()
+		f.addCompleteBackup()
 		f.start()
-		b := f.take("a", deleted)
-		f.untilEnd("a", backup.Complete)
-		f.store.change(func(string) string { return "DestinationReadOnly" }, nil)
+		b := f.createBackup("a", withArtifactDeletion)
+		f.awaitOutcome("a", backup.Complete)
+		f.store.setHooks(func(string) string { return "DestinationReadOnly" }, nil)
 		Expect(kube.Delete(ctx, b)).To(Succeed())
-		f.untilGone("a")
-		Eventually(f.events.actions).WithTimeout(patience).Should(ContainElement(SatisfyAll(HavePrefix("Warning DropFinalizer ArtifactLeft: "),
+		f.awaitBackupGone("a")
+		Eventually(f.events.all).WithTimeout(waitTimeout).Should(ContainElement(SatisfyAll(HavePrefix("Warning DropFinalizer ArtifactLeft: "),
 			ContainSubstring("the store says so"), ContainSubstring("pvc://backups/"+f.namespace+"/x/a"))))
 	})
 
 	It("that is deleted before its status and the cache show its Job still stops the Job", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves()
-		f.store.change(nil, func(verb string) bool { return verb == "take" })
-		b := f.take("a", deleted)
-		f.passBackup("a", func() bool { return len(f.jobs()) > 0 })
-		Expect(f.get("a").Status.StartedAt).To(BeNil())
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster()
+		f.store.setHooks(nil, func(verb string) bool { return verb == "take" })
+		b := f.createBackup("a", withArtifactDeletion)
+		f.reconcileBackupUntil("a", func() bool { return len(f.jobNames()) > 0 })
+		Expect(f.getBackup("a").Status.StartedAt).To(BeNil())
 		Expect(kube.Delete(ctx, b)).To(Succeed())
 		r, _ := f.reconcilers(interceptor.NewClient(kube, interceptor.Funcs{
 			Get: func(ctx context.Context, c client.WithWatch, key client.ObjectKey, o client.Object, options ...client.GetOption) error {
@@ -183,89 +183,89 @@ var _ = Describe("A backup", func() {
 		}), kube)
 		_, err := r.Reconcile(ctx, ctrl.Request{NamespacedName: client.ObjectKeyFromObject(b)})
 		Expect(err).NotTo(HaveOccurred())
-		Expect(f.get("a").Status.StartedAt).NotTo(BeNil())
+		Expect(f.getBackup("a").Status.StartedAt).NotTo(BeNil())
 		job := &batchv1.Job{}
 		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "a-take"}, job)).To(Succeed())
 		Expect(job.DeletionTimestamp).To(BeNil(), "an operator that crashed before its status update would orphan the Job")
 		f.start()
-		f.untilGone("a")
-		Expect(f.store.called()).To(Equal([]string{"delete a"}))
+		f.awaitBackupGone("a")
+		Expect(f.store.recordedCalls()).To(Equal([]string{"delete a"}))
 	})
 
 	It("that is deleted while running stops, and deletes only its own partial artifacts", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves()
-		f.store.change(nil, func(verb string) bool { return verb == "take" })
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster()
+		f.store.setHooks(nil, func(verb string) bool { return verb == "take" })
 		f.start()
 		other := f.namespace + "/x/a"
 		f.store.put(other, metav1.NewTime(time.Now().Add(-time.Hour)))
-		b := f.take("a", deleted)
-		Eventually(f.jobs).WithTimeout(patience).Should(ConsistOf("a-take"))
+		b := f.createBackup("a", withArtifactDeletion)
+		Eventually(f.jobNames).WithTimeout(waitTimeout).Should(ConsistOf("a-take"))
 		own := fmt.Sprintf("%s/%.8s", other, b.UID)
 		f.store.put(own, metav1.Now())
 		Expect(kube.Delete(ctx, b)).To(Succeed())
-		f.untilGone("a")
-		Eventually(f.jobs).WithTimeout(patience).Should(BeEmpty())
-		Expect(f.store.called()).To(Equal([]string{"delete a"}))
+		f.awaitBackupGone("a")
+		Eventually(f.jobNames).WithTimeout(waitTimeout).Should(BeEmpty())
+		Expect(f.store.recordedCalls()).To(Equal([]string{"delete a"}))
 		Expect(f.store.has(own)).To(BeFalse())
 		Expect(f.store.has(other)).To(BeTrue())
 	})
 
 	It("started by an older operator keeps its artifact name", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves()
-		f.keep()
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster()
+		f.addCompleteBackup()
 		old := f.namespace + "/x/a"
-		b := f.take("a", deleted)
+		b := f.createBackup("a", withArtifactDeletion)
 		b.Status.Artifact = old
 		Expect(kube.Status().Update(ctx, b)).To(Succeed())
 		f.start()
-		Expect(f.untilEnd("a", backup.Complete).Status.Artifact).To(Equal(old))
+		Expect(f.awaitOutcome("a", backup.Complete).Status.Artifact).To(Equal(old))
 		Expect(f.store.has(old)).To(BeTrue())
 		Expect(kube.Delete(ctx, b)).To(Succeed())
-		f.untilGone("a")
+		f.awaitBackupGone("a")
 		Expect(f.store.has(old)).To(BeFalse())
 	})
 
 	It("keeps another cluster's artifact that an older operator adopted", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves()
-		f.keep()
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster()
+		f.addCompleteBackup()
 		other := f.namespace + "/x/a"
-		b := f.take("a", deleted)
+		b := f.createBackup("a", withArtifactDeletion)
 		b.Status.Artifact = other
 		Expect(kube.Status().Update(ctx, b)).To(Succeed())
 		f.start()
-		f.untilEnd("a", backup.Complete)
+		f.awaitOutcome("a", backup.Complete)
 		c := f.cluster()
 		base := client.MergeFrom(c.DeepCopy())
 		c.Status.ClusterID = "c2" // so the artifact belongs to another cluster
 		Expect(kube.Status().Patch(ctx, c, base)).To(Succeed())
 		Expect(kube.Delete(ctx, b)).To(Succeed())
-		f.untilGone("a")
+		f.awaitBackupGone("a")
 		Expect(f.store.has(other)).To(BeTrue())
 	})
 
 	It("recovers its artifact if its Job's pod is lost", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves()
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster()
 		f.start()
 		first := true
-		f.kubelet.runs(func(args []string) (string, int32, bool) {
+		f.kubelet.setJobCommand(func(args []string) (string, int32, bool) {
 			message, exit, done := f.store.run(args)
 			if first && done {
 				first, message = false, ""
 			}
 			return message, exit, done
 		})
-		f.take("a")
-		f.untilEnd("a", backup.Complete)
-		Expect(f.store.called()).To(Equal([]string{"take a", "take a"}))
+		f.createBackup("a")
+		f.awaitOutcome("a", backup.Complete)
+		Expect(f.store.recordedCalls()).To(Equal([]string{"take a", "take a"}))
 	})
 })
 
 // createSecret creates a Secret with a dummy value for each key.
-func (f *backups) secret(name string, keys ...string) {
+func (f *backupFixture) createSecret(name string, keys ...string) {
 	GinkgoHelper()
 	s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: name}, Data: map[string][]byte{}}
 	for _, key := range keys {
@@ -275,34 +275,34 @@ func (f *backups) secret(name string, keys ...string) {
 }
 
 // awaitBackupWaiting waits until the backup's Reconciling condition has the given reason.
-func (f *backups) untilWaiting(name, reason string) {
+func (f *backupFixture) awaitBackupWaiting(name, reason string) {
 	GinkgoHelper()
 	Eventually(func() string {
-		c := meta.FindStatusCondition(f.get(name).Status.Conditions, v1alpha1.ConditionReconciling)
+		c := meta.FindStatusCondition(f.getBackup(name).Status.Conditions, v1alpha1.ConditionReconciling)
 		if c == nil {
-			return fmt.Sprintf("%+v", f.get(name).Status.Conditions)
+			return fmt.Sprintf("%+v", f.getBackup(name).Status.Conditions)
 		}
 		return c.Reason
-	}).WithTimeout(patience).Should(Equal(reason))
+	}).WithTimeout(waitTimeout).Should(Equal(reason))
 }
 
-var _ = DescribeTable("A backup with invalid input fails with a reason", func(ctx SpecContext, prepare func(*backups), change func(*v1alpha1.MetaStoreBackupSpec), reason, message string) {
-	f := newBackups(ctx)
-	f.serves()
+var _ = DescribeTable("A backup with invalid input fails with a reason", func(ctx SpecContext, prepare func(*backupFixture), change func(*v1alpha1.MetaStoreBackupSpec), reason, message string) {
+	f := newBackupFixture(ctx)
+	f.createAvailableCluster()
 	if prepare != nil {
 		prepare(f)
 	}
 	f.start()
-	f.take("a", once, change)
-	f.untilFailed("a", reason, message)
+	f.createBackup("a", withoutRetries, change)
+	f.awaitFailed("a", reason, message)
 },
-	Entry("a missing Secret", nil, toStore, "SecretMissing", "credentialsSecretRef references Secret s3, which does not exist"),
-	Entry("a full destination", func(f *backups) { f.store.change(func(string) string { return "DestinationFull" }, nil) }, func(*v1alpha1.MetaStoreBackupSpec) {}, "DestinationFull", "the store says so"),
-	Entry("an exceeded deadline", func(f *backups) { f.store.change(nil, func(string) bool { return true }) },
+	Entry("a missing Secret", nil, toBucket, "SecretMissing", "credentialsSecretRef references Secret s3, which does not exist"),
+	Entry("a full destination", func(f *backupFixture) { f.store.setHooks(func(string) string { return "DestinationFull" }, nil) }, func(*v1alpha1.MetaStoreBackupSpec) {}, "DestinationFull", "the store says so"),
+	Entry("an exceeded deadline", func(f *backupFixture) { f.store.setHooks(nil, func(string) bool { return true }) },
 		func(s *v1alpha1.MetaStoreBackupSpec) { s.ActiveDeadlineSeconds = ptr.To(int64(10)) }, "DeadlineExceeded", "activeDeadlineSeconds"),
 )
 
-func toStore(s *v1alpha1.MetaStoreBackupSpec) {
+func toBucket(s *v1alpha1.MetaStoreBackupSpec) {
 	s.Destination = v1alpha1.BackupDestination{ObjectStore: &v1alpha1.ObjectStoreDestination{
 		Endpoint: "https://s3.test", Bucket: "backups", CredentialsSecretRef: &v1alpha1.SecretRef{Name: "s3"},
 	}}

@@ -24,20 +24,20 @@ import (
 
 // backupFixture extends fixture with a fake backup destination. Its cluster has no members; only the status
 // says that the cluster is available.
-type backups struct {
+type backupFixture struct {
 	*fixture
-	store *store
+	store *fakeStore
 }
 
-func newBackups(ctx context.Context) *backups {
+func newBackupFixture(ctx context.Context) *backupFixture {
 	GinkgoHelper()
-	b := &backups{fixture: newFixture(ctx), store: newStore()}
-	b.kubelet.runs(b.store.run)
+	b := &backupFixture{fixture: newFixture(ctx), store: newFakeStore()}
+	b.kubelet.setJobCommand(b.store.run)
 	return b
 }
 
 // createAvailableCluster creates a cluster with an Available status and a pod that never runs.
-func (f *backups) serves(change ...func(*v1alpha1.MetaStoreCluster)) {
+func (f *backupFixture) createAvailableCluster(change ...func(*v1alpha1.MetaStoreCluster)) {
 	GinkgoHelper()
 	f.create(1, change...)
 	c := f.cluster()
@@ -48,7 +48,7 @@ func (f *backups) serves(change ...func(*v1alpha1.MetaStoreCluster)) {
 }
 
 // addPod creates a member pod that never runs.
-func (f *backups) addPod(ordinal int) {
+func (f *backupFixture) addPod(ordinal int) {
 	GinkgoHelper()
 	pod := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: resources.PodName(f.name, ordinal), Labels: resources.SelectorLabels(f.name)},
@@ -57,25 +57,25 @@ func (f *backups) addPod(ordinal int) {
 	Expect(kube.Create(f.ctx, pod)).To(Succeed())
 }
 
-func (f *backups) limits() backup.Limits {
-	return backup.Limits{Inputs: 3 * time.Second, Deletion: patience, Overtime: time.Second}
+func (f *backupFixture) limits() backup.Limits {
+	return backup.Limits{MissingInputTimeout: 3 * time.Second, DeletionTimeout: waitTimeout, DeadlineGrace: time.Second}
 }
 
-func (f *backups) reconcilers(c client.Client, live client.Reader) (*controller.BackupReconciler, *controller.ScheduleReconciler) {
-	pace := f.reconciler(c, live, nil).Pace
-	return &controller.BackupReconciler{Client: c, Live: live, Events: f.events, ServerImage: "registry.test/metastore:1", Limits: f.limits(), Pace: pace, Now: time.Now},
-		&controller.ScheduleReconciler{Client: c, Live: live, Events: f.events, Pace: pace, Now: time.Now}
+func (f *backupFixture) reconcilers(c client.Client, live client.Reader) (*controller.BackupReconciler, *controller.ScheduleReconciler) {
+	pace := f.reconciler(c, live, nil).Requeue
+	return &controller.BackupReconciler{Client: c, Live: live, Events: f.events, ServerImage: "registry.test/metastore:1", Limits: f.limits(), Requeue: pace, Now: time.Now},
+		&controller.ScheduleReconciler{Client: c, Live: live, Events: f.events, Requeue: pace, Now: time.Now}
 }
 
 // start runs the backup and schedule controllers with the operator's RBAC permissions.
-func (f *backups) start() {
+func (f *backupFixture) start() {
 	GinkgoHelper()
-	f.startThose(true)
+	f.startBackupControllers(true)
 }
 
-func (f *backups) startThose(schedules bool) {
+func (f *backupFixture) startBackupControllers(schedules bool) {
 	GinkgoHelper()
-	mgr := newManager(shipped, f.namespace)
+	mgr := newManager(operatorConfig, f.namespace)
 	b, s := f.reconcilers(mgr.GetClient(), mgr.GetAPIReader())
 	Expect(b.SetupWithManager(mgr)).To(Succeed())
 	if schedules {
@@ -84,7 +84,7 @@ func (f *backups) startThose(schedules bool) {
 	startManager(mgr)
 }
 
-func toClaim(name string, create bool) v1alpha1.BackupDestination {
+func pvcDestination(name string, create bool) v1alpha1.BackupDestination {
 	d := &v1alpha1.PVCDestination{ClaimName: name}
 	if create {
 		d.Create = &v1alpha1.CreatedClaim{Size: resource.MustParse("1Gi"), StorageClassName: ptr.To("fixed")}
@@ -92,13 +92,13 @@ func toClaim(name string, create bool) v1alpha1.BackupDestination {
 	return v1alpha1.BackupDestination{PVC: d}
 }
 
-func (f *backups) take(name string, change ...func(*v1alpha1.MetaStoreBackupSpec)) *v1alpha1.MetaStoreBackup {
+func (f *backupFixture) createBackup(name string, change ...func(*v1alpha1.MetaStoreBackupSpec)) *v1alpha1.MetaStoreBackup {
 	GinkgoHelper()
 	b := &v1alpha1.MetaStoreBackup{
 		ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: name},
 		Spec: v1alpha1.MetaStoreBackupSpec{
 			ClusterRef:     v1alpha1.ClusterRef{Name: f.name},
-			BackupSettings: v1alpha1.BackupSettings{Destination: toClaim("backups", true)},
+			BackupSettings: v1alpha1.BackupSettings{Destination: pvcDestination("backups", true)},
 		},
 	}
 	for _, fn := range change {
@@ -110,15 +110,15 @@ func (f *backups) take(name string, change ...func(*v1alpha1.MetaStoreBackupSpec
 
 // addCompleteBackup creates another complete backup of the cluster, so that the operator may delete the
 // artifacts of the other backups.
-func (f *backups) keep() {
+func (f *backupFixture) addCompleteBackup() {
 	GinkgoHelper()
-	b := f.take("kept")
+	b := f.createBackup("kept")
 	b.Status.Manifest = &v1alpha1.BackupManifest{ClusterID: "c1", CreatedAt: metav1.Now()}
 	meta.SetStatusCondition(&b.Status.Conditions, metav1.Condition{Type: v1alpha1.ConditionComplete, Status: metav1.ConditionTrue, Reason: "Complete"})
 	Expect(kube.Status().Update(f.ctx, b)).To(Succeed())
 }
 
-func (f *backups) get(name string) *v1alpha1.MetaStoreBackup {
+func (f *backupFixture) getBackup(name string) *v1alpha1.MetaStoreBackup {
 	GinkgoHelper()
 	b := &v1alpha1.MetaStoreBackup{}
 	Expect(kube.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: name}, b)).To(Succeed())
@@ -126,17 +126,17 @@ func (f *backups) get(name string) *v1alpha1.MetaStoreBackup {
 }
 
 // awaitOutcome waits until the backup finishes with the given outcome.
-func (f *backups) untilEnd(name string, want backup.Outcome) *v1alpha1.MetaStoreBackup {
+func (f *backupFixture) awaitOutcome(name string, want backup.Outcome) *v1alpha1.MetaStoreBackup {
 	GinkgoHelper()
-	Eventually(func() backup.Outcome { return outcomeOf(f.get(name)) }).WithTimeout(patience).
-		Should(Equal(want), func() string { return fmt.Sprintf("%+v\n%v", f.get(name).Status, f.events.actions()) })
-	return f.get(name)
+	Eventually(func() backup.Outcome { return outcomeOf(f.getBackup(name)) }).WithTimeout(waitTimeout).
+		Should(Equal(want), func() string { return fmt.Sprintf("%+v\n%v", f.getBackup(name).Status, f.events.all()) })
+	return f.getBackup(name)
 }
 
 // awaitFailed waits until the backup fails with the given reason and message.
-func (f *backups) untilFailed(name, reason, message string) {
+func (f *backupFixture) awaitFailed(name, reason, message string) {
 	GinkgoHelper()
-	b := f.untilEnd(name, backup.Failed)
+	b := f.awaitOutcome(name, backup.Failed)
 	for _, t := range []string{v1alpha1.ConditionFailed, v1alpha1.ConditionStalled, v1alpha1.ConditionReady} {
 		c := meta.FindStatusCondition(b.Status.Conditions, t)
 		Expect(c).NotTo(BeNil(), t)
@@ -145,24 +145,24 @@ func (f *backups) untilFailed(name, reason, message string) {
 	}
 	Expect(meta.FindStatusCondition(b.Status.Conditions, v1alpha1.ConditionReconciling)).To(BeNil())
 	Expect(b.Status.CompletedAt).NotTo(BeNil())
-	Eventually(f.events.actions).WithTimeout(patience).Should(ContainElement(HavePrefix("Warning Backup " + reason + ": ")))
+	Eventually(f.events.all).WithTimeout(waitTimeout).Should(ContainElement(HavePrefix("Warning Backup " + reason + ": ")))
 }
 
 // fromBackup sets the source of a restore to a MetaStoreBackup.
-func ofBackup(name string) func(*v1alpha1.MetaStoreRestoreSpec) {
+func fromBackup(name string) func(*v1alpha1.MetaStoreRestoreSpec) {
 	return func(s *v1alpha1.MetaStoreRestoreSpec) {
 		s.Source = &v1alpha1.RestoreSource{BackupRef: &v1alpha1.BackupRef{Name: name}}
 	}
 }
 
-func (f *backups) untilGone(name string) {
+func (f *backupFixture) awaitBackupGone(name string) {
 	GinkgoHelper()
 	Eventually(func() bool {
 		return apierrors.IsNotFound(kube.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: name}, &v1alpha1.MetaStoreBackup{}))
-	}).WithTimeout(patience).Should(BeTrue(), func() string { return fmt.Sprintf("%v", f.events.actions()) })
+	}).WithTimeout(waitTimeout).Should(BeTrue(), func() string { return fmt.Sprintf("%v", f.events.all()) })
 }
 
-func (f *backups) jobs() []string {
+func (f *backupFixture) jobNames() []string {
 	list := &batchv1.JobList{}
 	Expect(kube.List(f.ctx, list, client.InNamespace(f.namespace))).To(Succeed())
 	var out []string
@@ -172,5 +172,7 @@ func (f *backups) jobs() []string {
 	return out
 }
 
-func deleted(s *v1alpha1.MetaStoreBackupSpec) { s.DeletionPolicy = v1alpha1.ArtifactDelete }
-func once(s *v1alpha1.MetaStoreBackupSpec)    { s.BackoffLimit = ptr.To(int32(0)) }
+func withArtifactDeletion(s *v1alpha1.MetaStoreBackupSpec) {
+	s.DeletionPolicy = v1alpha1.ArtifactDelete
+}
+func withoutRetries(s *v1alpha1.MetaStoreBackupSpec) { s.BackoffLimit = ptr.To(int32(0)) }

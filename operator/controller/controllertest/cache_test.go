@@ -16,34 +16,34 @@ import (
 var _ = Describe("The informer caches", func() {
 	It("strip user annotations, which still survive the operator's writes", func(ctx SpecContext) {
 		const note, syncOptions = "example.org/note", "argocd.argoproj.io/sync-options"
-		f := newBackups(ctx)
+		f := newBackupFixture(ctx)
 		f.bootstrap(1)
-		claim := f.claims()["data-x-0"]
-		settings := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: resources.MembersName(f.name)}}
-		objects := []client.Object{f.cluster(), f.set(), settings, f.take("b", deleted), &claim}
+		pvc := f.pvcs()["data-x-0"]
+		settings := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: resources.ConfigMapName(f.name)}}
+		objects := []client.Object{f.cluster(), f.statefulSet(), settings, f.createBackup("b", withArtifactDeletion), &pvc}
 		for _, o := range objects {
-			change(ctx, o, func(o client.Object) {
+			patchObject(ctx, o, func(o client.Object) {
 				o.SetAnnotations(labels.Merge(o.GetAnnotations(), labels.Set{note: "mine", syncOptions: "Replace=false"}))
 			})
 		}
 
 		By("having the operator add finalizers, write statuses, patch the PVC and apply its objects")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.DeletionPolicy = v1alpha1.DeletionDelete })
-		change(ctx, f.set(), func(s *appsv1.StatefulSet) { delete(s.Annotations, "metastore.io/applied-hash") })
-		change(ctx, settings, func(s *corev1.ConfigMap) { delete(s.Annotations, "metastore.io/applied-hash") })
-		mgr := newManager(shipped, f.namespace)
+		patchObject(ctx, f.statefulSet(), func(s *appsv1.StatefulSet) { delete(s.Annotations, "metastore.io/applied-hash") })
+		patchObject(ctx, settings, func(s *corev1.ConfigMap) { delete(s.Annotations, "metastore.io/applied-hash") })
+		mgr := newManager(operatorConfig, f.namespace)
 		backups, _ := f.reconcilers(mgr.GetClient(), mgr.GetAPIReader())
 		Expect(backups.SetupWithManager(mgr)).To(Succeed())
 		f.run(mgr, f.reconciler(mgr.GetClient(), mgr.GetAPIReader(), f.fake))
 		Eventually(func(g Gomega) {
 			g.Expect(f.cluster().Finalizers).NotTo(BeEmpty())
-			g.Expect(f.get("b").Finalizers).NotTo(BeEmpty())
-			g.Expect(f.get("b").Status.Conditions).NotTo(BeEmpty())
-			g.Expect(f.set().Annotations).To(HaveKey("metastore.io/applied-hash"))
+			g.Expect(f.getBackup("b").Finalizers).NotTo(BeEmpty())
+			g.Expect(f.getBackup("b").Status.Conditions).NotTo(BeEmpty())
+			g.Expect(f.statefulSet().Annotations).To(HaveKey("metastore.io/applied-hash"))
 			g.Expect(kube.Get(ctx, client.ObjectKeyFromObject(settings), settings)).To(Succeed())
 			g.Expect(settings.Annotations).To(HaveKey("metastore.io/applied-hash"))
-			g.Expect(f.claims()[claim.Name].Annotations[syncOptions]).To(ContainSubstring("Prune=false"))
-		}).WithTimeout(patience).Should(Succeed())
+			g.Expect(f.pvcs()[pvc.Name].Annotations[syncOptions]).To(ContainSubstring("Prune=false"))
+		}).WithTimeout(waitTimeout).Should(Succeed())
 		f.awaitReady()
 
 		for _, o := range objects {

@@ -39,7 +39,7 @@ func (f *fixture) issue(name string, ca pki.Pair) {
 	GinkgoHelper()
 	c := &unstructured.Unstructured{}
 	c.SetGroupVersionKind(resources.CertificateKind)
-	Eventually(func() error { return kube.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: name}, c) }).WithTimeout(patience).Should(Succeed())
+	Eventually(func() error { return kube.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: name}, c) }).WithTimeout(waitTimeout).Should(Succeed())
 	spec := c.Object["spec"].(map[string]any)
 	names, _, _ := unstructured.NestedStringSlice(c.Object, "spec", "dnsNames")
 	var usages []x509.ExtKeyUsage
@@ -52,11 +52,11 @@ func (f *fixture) issue(name string, ca pki.Pair) {
 		}
 	}
 	Expect(spec["issuerRef"]).To(Equal(map[string]any{"name": "ours", "kind": "ClusterIssuer"}))
-	made, err := pki.Issue(ca, pki.Request{CommonName: spec["commonName"].(string), Names: names, Usages: usages}, 90*time.Hour, time.Now())
+	created, err := pki.Issue(ca, pki.Request{CommonName: spec["commonName"].(string), Names: names, Usages: usages}, 90*time.Hour, time.Now())
 	Expect(err).NotTo(HaveOccurred())
 	Expect(kube.Create(f.ctx, &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: spec["secretName"].(string)}, Type: corev1.SecretTypeTLS,
-		Data: map[string][]byte{"ca.crt": made.CA, "tls.crt": made.Cert, "tls.key": made.Key},
+		Data: map[string][]byte{"ca.crt": created.CA, "tls.crt": created.Cert, "tls.key": created.Key},
 	})).To(Succeed())
 }
 
@@ -69,15 +69,15 @@ var _ = Describe("cert-manager", func() {
 			c.Spec.TLS.Client.ClientCertificates = v1alpha1.ClientCertificatesRequired
 		})
 		stalled := func() string { return f.condition(v1alpha1.ConditionStalled) }
-		Eventually(stalled).WithTimeout(patience).Should(ContainSubstring("the kind Certificate.cert-manager.io is not installed; install cert-manager, or choose another source"))
+		Eventually(stalled).WithTimeout(waitTimeout).Should(ContainSubstring("the kind Certificate.cert-manager.io is not installed; install cert-manager, or choose another source"))
 
 		crd := &unstructured.Unstructured{}
 		Expect(yaml.Unmarshal([]byte(certificateCRD), &crd.Object)).To(Succeed())
 		Expect(kube.Create(ctx, crd)).To(Succeed())
 		DeferCleanup(func(ctx SpecContext) { Expect(kube.Delete(ctx, crd)).To(Succeed()) })
 		const notIssued = "True CertificatesMissing: cert-manager has not issued Secret x-client-cert yet"
-		Eventually(f.condition).WithArguments(v1alpha1.ConditionReconciling).WithTimeout(patience).Should(HavePrefix(notIssued))
-		Expect(f.events.actions()).NotTo(ContainElement(ContainSubstring("has not issued")))
+		Eventually(f.condition).WithArguments(v1alpha1.ConditionReconciling).WithTimeout(waitTimeout).Should(HavePrefix(notIssued))
+		Expect(f.events.all()).NotTo(ContainElement(ContainSubstring("has not issued")))
 
 		By("failing to issue a certificate")
 		certificate := &unstructured.Unstructured{}
@@ -85,9 +85,9 @@ var _ = Describe("cert-manager", func() {
 		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "x-client-cert"}, certificate)).To(Succeed())
 		certificate.Object["status"] = map[string]any{"conditions": []any{map[string]any{"type": "Issuing", "status": "False", "message": "denied"}}}
 		Expect(kube.Status().Update(ctx, certificate)).To(Succeed())
-		Eventually(stalled).WithTimeout(patience).Should(And(HavePrefix(notIssued), HaveSuffix("says: denied")))
+		Eventually(stalled).WithTimeout(waitTimeout).Should(And(HavePrefix(notIssued), HaveSuffix("says: denied")))
 		Expect(f.pods()).To(BeEmpty())
-		ca := authority()
+		ca := newUserCA()
 		for _, name := range []string{"x-client-cert", "x-peer-cert", "x-operator-cert"} {
 			f.issue(name, ca)
 		}
@@ -104,21 +104,21 @@ var _ = Describe("cert-manager", func() {
 			return list
 		}
 		f.edit(withKeyspaces)
-		ofKeyspaces := ContainElement("*.x-keyspaces." + f.namespace + ".svc")
-		Eventually(names).WithTimeout(patience).Should(ofKeyspaces)
+		hasKeyspaceWildcard := ContainElement("*.x-keyspaces." + f.namespace + ".svc")
+		Eventually(names).WithTimeout(waitTimeout).Should(hasKeyspaceWildcard)
 		certificate.Object["status"] = map[string]any{"conditions": []any{
 			map[string]any{"type": "Ready", "status": "False", "message": "the names differ"},
 			map[string]any{"type": "Issuing", "status": "False", "message": "the issuer allows no such name"},
 		}}
 		Expect(kube.Status().Update(ctx, certificate)).To(Succeed())
-		Eventually(f.keyspacesReady).WithTimeout(patience).Should(And(HavePrefix("False CertificateLacksNames"),
+		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(And(HavePrefix("False CertificateLacksNames"),
 			HaveSuffix("the names were requested from cert-manager, and Certificate x-client-cert reports: the issuer allows no such name")))
 
 		By("removing spec.keyspaces while members still use the DNS names")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces = nil })
-		Eventually(f.keyspacesReady).WithTimeout(patience).Should(BeEmpty())
+		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(BeEmpty())
 		f.awaitReady()
-		Expect(names()).To(ofKeyspaces)
+		Expect(names()).To(hasKeyspaceWildcard)
 		stop()
 		f.expectNothingWritten()
 	})

@@ -26,7 +26,7 @@ import (
 func withKeyspaces(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces = &v1alpha1.KeyspacesSpec{} }
 
 // createTenant creates a MetaStoreKeyspace in the cluster and returns its keyspace name.
-func (f *fixture) tenant(namespace, name string) string {
+func (f *fixture) createTenant(namespace, name string) string {
 	GinkgoHelper()
 	Expect(kube.Create(f.ctx, &v1alpha1.MetaStoreKeyspace{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name},
@@ -36,7 +36,7 @@ func (f *fixture) tenant(namespace, name string) string {
 }
 
 // dnsRecords returns the addresses that DNS would serve for each keyspace, according to the EndpointSlices.
-func (f *fixture) names() map[string][]string {
+func (f *fixture) dnsRecords() map[string][]string {
 	GinkgoHelper()
 	list := &discoveryv1.EndpointSliceList{}
 	Expect(kube.List(f.ctx, list, client.InNamespace(f.namespace),
@@ -52,7 +52,7 @@ func (f *fixture) names() map[string][]string {
 }
 
 // wantDNSRecords returns the records that resolve the given keyspaces to the client Service.
-func (f *fixture) leadsTo(keyspaces ...string) map[string][]string {
+func (f *fixture) wantDNSRecords(keyspaces ...string) map[string][]string {
 	GinkgoHelper()
 	service := &corev1.Service{}
 	Expect(kube.Get(f.ctx, f.key(), service)).To(Succeed())
@@ -65,9 +65,9 @@ func (f *fixture) leadsTo(keyspaces ...string) map[string][]string {
 
 func (f *fixture) keyspacesReady() string { return f.condition(v1alpha1.ConditionKeyspacesReady) }
 
-// slices returns the resource versions of the keyspaces' EndpointSlices by name. The slices of the
+// endpointSliceVersions returns the resource versions of the keyspaces' EndpointSlices by name. The slices of the
 // other Services belong to Kubernetes' EndpointSlice controller, which updates them with the pods.
-func (f *fixture) slices() map[string]string {
+func (f *fixture) endpointSliceVersions() map[string]string {
 	GinkgoHelper()
 	list := &discoveryv1.EndpointSliceList{}
 	Expect(kube.List(f.ctx, list, client.InNamespace(f.namespace),
@@ -89,10 +89,10 @@ func (f *fixture) podIDs() []types.UID {
 }
 
 // keyspaceDomainSetting returns the value of keyspace-domain in the member config.
-func (f *fixture) settingOfKeyspaces() string {
+func (f *fixture) keyspaceDomainSetting() string {
 	GinkgoHelper()
 	settings := &corev1.ConfigMap{}
-	Expect(kube.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: resources.MembersName(f.name)}, settings)).To(Succeed())
+	Expect(kube.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: resources.ConfigMapName(f.name)}, settings)).To(Succeed())
 	for line := range strings.Lines(settings.Data[f.name+"-0.yaml"]) {
 		if value, ok := strings.CutPrefix(line, "keyspace-domain: "); ok {
 			return strings.TrimSpace(value)
@@ -107,36 +107,36 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		stop := f.startOperator()
 		f.create(3)
 		f.awaitReady()
-		blue := f.tenant(f.namespace, "blue")
-		Expect(f.settingOfKeyspaces()).To(BeEmpty())
+		blue := f.createTenant(f.namespace, "blue")
+		Expect(f.keyspaceDomainSetting()).To(BeEmpty())
 		Expect(f.keyspacesReady()).To(BeEmpty())
-		Expect(f.names()).To(BeEmpty())
+		Expect(f.dnsRecords()).To(BeEmpty())
 
 		By("setting spec.keyspaces")
 		f.edit(withKeyspaces)
 		Eventually(func() string {
-			if len(f.names()) > 0 {
+			if len(f.dnsRecords()) > 0 {
 				for name, p := range f.pods() {
 					Expect(p.Annotations).To(HaveKey(resources.AnnotationKeyspaces), "%s would route clients to the default keyspace", name)
 				}
 			}
 			return f.keyspacesReady()
-		}).WithTimeout(patience).Should(HavePrefix("True NamesLeadToMembers"))
+		}).WithTimeout(waitTimeout).Should(HavePrefix("True NamesLeadToMembers"))
 		f.awaitReady()
 		domain := "x-keyspaces." + f.namespace
-		Expect(f.settingOfKeyspaces()).To(Equal(domain + ".svc," + domain + ".svc.kube.test," + domain + ",x-keyspaces"))
-		Eventually(f.names).WithTimeout(patience).Should(Equal(f.leadsTo(blue)))
-		restarts := slices.DeleteFunc(f.events.actions(), func(e string) bool { return !strings.HasPrefix(e, "Normal DeletePod") })
+		Expect(f.keyspaceDomainSetting()).To(Equal(domain + ".svc," + domain + ".svc.kube.test," + domain + ",x-keyspaces"))
+		Eventually(f.dnsRecords).WithTimeout(waitTimeout).Should(Equal(f.wantDNSRecords(blue)))
+		restarts := slices.DeleteFunc(f.events.all(), func(e string) bool { return !strings.HasPrefix(e, "Normal DeletePod") })
 		Expect(restarts).To(HaveLen(3))
 
 		By("creating more keyspaces")
 		pods := f.podIDs()
 		all := []string{blue}
 		for i := range 110 {
-			all = append(all, f.tenant(f.namespace, fmt.Sprintf("k%d", i)))
+			all = append(all, f.createTenant(f.namespace, fmt.Sprintf("k%d", i)))
 		}
-		wanted := f.leadsTo(all...)
-		Eventually(f.names).WithTimeout(patience).Should(Equal(wanted))
+		wanted := f.wantDNSRecords(all...)
+		Eventually(f.dnsRecords).WithTimeout(waitTimeout).Should(Equal(wanted))
 		f.awaitReady()
 		Expect(f.podIDs()).To(Equal(pods), "a keyspace restarted a member")
 		stop()
@@ -146,36 +146,36 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		By("deleting a keyspace")
 		Expect(kube.Delete(ctx, &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "k7"}})).To(Succeed())
 		delete(wanted, resources.KeyspaceName(f.namespace, "k7"))
-		Eventually(f.names).WithTimeout(patience).Should(Equal(wanted))
+		Eventually(f.dnsRecords).WithTimeout(waitTimeout).Should(Equal(wanted))
 
 		By("losing all members temporarily")
-		before := f.slices()
+		before := f.endpointSliceVersions()
 		Expect(before).NotTo(BeEmpty())
 		for _, pod := range f.pods() {
 			f.kubelet.hold(&pod, true)
-			f.unready(pod)
+			f.markUnready(pod)
 		}
-		Eventually(func() string { return f.condition(v1alpha1.ConditionAllMembersReady) }).WithTimeout(patience).Should(HavePrefix("False"))
+		Eventually(func() string { return f.condition(v1alpha1.ConditionAllMembersReady) }).WithTimeout(waitTimeout).Should(HavePrefix("False"))
 		for _, pod := range f.pods() {
 			f.kubelet.hold(&pod, false)
 		}
 		f.awaitReady()
-		Expect(f.slices()).To(Equal(before), "the DNS records depend on pods")
+		Expect(f.endpointSliceVersions()).To(Equal(before), "the DNS records depend on pods")
 
 		By("deleting the client Service")
 		Expect(kube.Delete(ctx, &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: f.name}})).To(Succeed())
-		Eventually(func() error { return kube.Get(ctx, f.key(), &corev1.Service{}) }).WithTimeout(patience).Should(Succeed())
-		Eventually(f.names).WithTimeout(patience).Should(Equal(f.leadsTo(slices.Collect(maps.Keys(wanted))...)))
+		Eventually(func() error { return kube.Get(ctx, f.key(), &corev1.Service{}) }).WithTimeout(waitTimeout).Should(Succeed())
+		Eventually(f.dnsRecords).WithTimeout(waitTimeout).Should(Equal(f.wantDNSRecords(slices.Collect(maps.Keys(wanted))...)))
 
 		By("removing spec.keyspaces")
 		pods = f.podIDs()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces = nil })
-		Eventually(f.names).WithTimeout(patience).Should(BeEmpty())
+		Eventually(f.dnsRecords).WithTimeout(waitTimeout).Should(BeEmpty())
 		service := client.ObjectKey{Namespace: f.namespace, Name: "x-keyspaces"}
-		Eventually(func() error { return kube.Get(ctx, service, &corev1.Service{}) }).WithTimeout(patience).ShouldNot(Succeed())
+		Eventually(func() error { return kube.Get(ctx, service, &corev1.Service{}) }).WithTimeout(waitTimeout).ShouldNot(Succeed())
 		f.awaitReady()
 		Expect(f.podIDs()).To(Equal(pods))
-		Expect(f.settingOfKeyspaces()).To(HavePrefix(domain), "remaining clients would reach the default keyspace")
+		Expect(f.keyspaceDomainSetting()).To(HavePrefix(domain), "remaining clients would reach the default keyspace")
 		stop()
 		f.expectOnlyStatusWritten()
 	})
@@ -189,82 +189,82 @@ var _ = Describe("The keyspaces of a cluster", func() {
 			Expect(kube.Create(ctx, n)).To(Succeed())
 			tenants = append(tenants, n)
 		}
-		own, green, red := f.tenant(f.namespace, "own"), f.tenant(tenants[0].Name, "a"), f.tenant(tenants[1].Name, "a")
+		own, green, red := f.createTenant(f.namespace, "own"), f.createTenant(tenants[0].Name, "a"), f.createTenant(tenants[1].Name, "a")
 		// The reconciler reads all namespaces, but reconciles only this cluster.
 		r := f.reconciler(kube, kube, f.fake)
 		r.Namespace = ""
 		names := func() []string {
 			_, err := r.Reconcile(ctx, request(f))
 			Expect(err).NotTo(HaveOccurred())
-			return slices.Collect(maps.Keys(f.names()))
+			return slices.Collect(maps.Keys(f.dnsRecords()))
 		}
-		Eventually(names).WithTimeout(patience).Should(ConsistOf(own))
+		Eventually(names).WithTimeout(waitTimeout).Should(ConsistOf(own))
 		allow := func(a v1alpha1.AllowedNamespaces) {
 			f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces.AllowedNamespaces = &a })
 		}
 		allow(v1alpha1.AllowedNamespaces{From: v1alpha1.NamespacesAll})
-		Eventually(names).WithTimeout(patience).Should(ConsistOf(own, green, red))
+		Eventually(names).WithTimeout(waitTimeout).Should(ConsistOf(own, green, red))
 		allow(v1alpha1.AllowedNamespaces{From: v1alpha1.NamespacesSelector, Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"color": "green"}}})
-		Eventually(names).WithTimeout(patience).Should(ConsistOf(green))
-		change(ctx, tenants[1], func(n *corev1.Namespace) { n.Labels["color"] = "green" })
-		Eventually(names).WithTimeout(patience).Should(ConsistOf(green, red))
+		Eventually(names).WithTimeout(waitTimeout).Should(ConsistOf(green))
+		patchObject(ctx, tenants[1], func(n *corev1.Namespace) { n.Labels["color"] = "green" })
+		Eventually(names).WithTimeout(waitTimeout).Should(ConsistOf(green, red))
 		allow(v1alpha1.AllowedNamespaces{From: v1alpha1.NamespacesSame})
-		Eventually(names).WithTimeout(patience).Should(ConsistOf(own))
+		Eventually(names).WithTimeout(waitTimeout).Should(ConsistOf(own))
 	})
 
 	It("keep their DNS name for the final backup until deletion finishes", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.create(1, withKeyspaces)
-		saved, other := f.tenant(f.namespace, "saved"), f.tenant(f.namespace, "other")
+		saved, other := f.createTenant(f.namespace, "saved"), f.createTenant(f.namespace, "other")
 		r := f.reconciler(kube, kube, f.fake)
 		names := func() []string {
 			_, err := r.Reconcile(ctx, request(f))
 			Expect(err).NotTo(HaveOccurred())
-			return slices.Collect(maps.Keys(f.names()))
+			return slices.Collect(maps.Keys(f.dnsRecords()))
 		}
-		Eventually(names).WithTimeout(patience).Should(ConsistOf(saved, other))
+		Eventually(names).WithTimeout(waitTimeout).Should(ConsistOf(saved, other))
 		objects := map[string]*v1alpha1.MetaStoreKeyspace{}
 		for _, name := range []string{"saved", "other"} {
 			k := &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: name}}
-			change(ctx, k, func(k *v1alpha1.MetaStoreKeyspace) {
+			patchObject(ctx, k, func(k *v1alpha1.MetaStoreKeyspace) {
 				k.Finalizers = []string{v1alpha1.FinalizerKeyspace}
 				if k.Spec.DeletionPolicy = v1alpha1.KeyspaceDelete; name == "saved" {
-					savedFirst(k)
+					withKeyspaceFinalBackup(k)
 				}
 			})
 			Expect(kube.Delete(ctx, k)).To(Succeed())
 			objects[name] = k
 		}
-		Eventually(names).WithTimeout(patience).Should(ConsistOf(saved))
+		Eventually(names).WithTimeout(waitTimeout).Should(ConsistOf(saved))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Keyspaces.AllowedNamespaces = &v1alpha1.AllowedNamespaces{
 				From: v1alpha1.NamespacesSelector, Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"color": "green"}},
 			}
 		})
 		Consistently(names, "1s").Should(ConsistOf(saved), "its namespace is not allowed any more")
-		change(ctx, objects["saved"], func(k *v1alpha1.MetaStoreKeyspace) { k.Finalizers = nil })
-		Eventually(names).WithTimeout(patience).Should(BeEmpty())
+		patchObject(ctx, objects["saved"], func(k *v1alpha1.MetaStoreKeyspace) { k.Finalizers = nil })
+		Eventually(names).WithTimeout(waitTimeout).Should(BeEmpty())
 	})
 
 	It("are covered by the server certificate, or a condition lists the missing DNS names", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
-		ca := authority()
-		f.writeSecret("mine", ca, f.memberNames()...)
-		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, mine), withKeyspaces)
+		ca := newUserCA()
+		f.writeTLSSecret("mine", ca, f.memberDNSNames()...)
+		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, userSecretSource), withKeyspaces)
 		f.awaitReady()
 		name := "*.x-keyspaces." + f.namespace + ".svc"
-		Eventually(f.keyspacesReady).WithTimeout(patience).Should(
+		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(
 			Equal("False CertificateLacksNames: the members' server certificate does not cover " + name +
 				", so keyspace clients reject it; reissue it with these DNS names"))
 		By("adding the DNS names to the certificate")
-		f.writeSecret("mine", ca, append(f.memberNames(), name)...)
-		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("True"))
+		f.writeTLSSecret("mine", ca, append(f.memberDNSNames(), name)...)
+		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(HavePrefix("True"))
 		By("letting the operator issue the certificate")
 		f.edit(withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
-		wanted := resources.ServerNames(f.cluster(), resources.EndClient, "kube.test")
+		wanted := resources.ServerNames(f.cluster(), resources.RoleClient, "kube.test")
 		Expect(wanted).To(ContainElement(name))
-		Eventually(func() []string { return pki.Lacks(f.secret("x-tls").Data["client.crt"], wanted...) }).WithTimeout(patience).Should(BeEmpty())
+		Eventually(func() []string { return pki.MissingNames(f.secret("x-tls").Data["client.crt"], wanted...) }).WithTimeout(waitTimeout).Should(BeEmpty())
 	})
 
 	It("wait for a server version that supports keyspaces", func(ctx SpecContext) {
@@ -272,21 +272,21 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		f.startOperator()
 		f.create(1, withKeyspaces, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore:0.1.0" })
 		f.awaitReady()
-		Eventually(f.keyspacesReady).WithTimeout(patience).Should(
+		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(
 			Equal("False VersionTooOld: version 0.1.0 does not support keyspaces; set spec.version to 0.2.0 or later"))
-		Expect(f.settingOfKeyspaces()).To(BeEmpty(), "a member of that version fails to start with the setting")
+		Expect(f.keyspaceDomainSetting()).To(BeEmpty(), "a member of that version fails to start with the setting")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore:0.2.0" })
-		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("True"))
+		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(HavePrefix("True"))
 
 		By("downgrading with and without a keyspace")
-		f.tenant(f.namespace, "blue")
-		Eventually(f.names).WithTimeout(patience).Should(HaveLen(1))
+		f.createTenant(f.namespace, "blue")
+		Eventually(f.dnsRecords).WithTimeout(waitTimeout).Should(HaveLen(1))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore:0.1.0" })
-		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("False VersionTooOld"))
+		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(HavePrefix("False VersionTooOld"))
 		f.awaitReady()
-		Expect(f.settingOfKeyspaces()).NotTo(BeEmpty(), "a restarted member would route its clients to the default keyspace")
+		Expect(f.keyspaceDomainSetting()).NotTo(BeEmpty(), "a restarted member would route its clients to the default keyspace")
 		Expect(kube.Delete(ctx, &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "blue"}})).To(Succeed())
-		Eventually(f.settingOfKeyspaces).WithTimeout(patience).Should(BeEmpty())
+		Eventually(f.keyspaceDomainSetting).WithTimeout(waitTimeout).Should(BeEmpty())
 	})
 
 	It("have no DNS names while an unmanaged Service conflicts, and the cluster stays available", func(ctx SpecContext) {
@@ -299,26 +299,26 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		f.startOperator()
 		f.create(1, withKeyspaces)
 		f.awaitReady()
-		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("False NamesMissing: Service x-keyspaces already exists and is not managed by the operator"))
+		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(HavePrefix("False NamesMissing: Service x-keyspaces already exists and is not managed by the operator"))
 		Expect(kube.Delete(ctx, foreign)).To(Succeed())
-		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("True"))
+		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(HavePrefix("True"))
 	})
 
 	It("have no DNS names while the operator's RBAC is outdated, and the cluster stays available", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		config, upgrade := f.olderRole(ctx, "endpointslices", "metastorekeyspaces")
+		config, upgrade := f.outdatedRole(ctx, "endpointslices", "metastorekeyspaces")
 		f.startOperatorAs(config)
 		f.create(1, withKeyspaces)
 		f.awaitReady()
-		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("False NamesMissing: the operator is not permitted to read"))
+		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(HavePrefix("False NamesMissing: the operator is not permitted to read"))
 		upgrade()
-		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("True"))
+		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(HavePrefix("True"))
 	})
 })
 
 // outdatedRole returns the config of a user who has the operator's role without access to the given
 // resources. Calling upgrade grants the missing permissions.
-func (f *fixture) olderRole(ctx context.Context, without ...string) (config *rest.Config, upgrade func()) {
+func (f *fixture) outdatedRole(ctx context.Context, without ...string) (config *rest.Config, upgrade func()) {
 	GinkgoHelper()
 	role := &rbacv1.ClusterRole{}
 	Expect(kube.Get(ctx, client.ObjectKey{Name: "metastore-operator"}, role)).To(Succeed())
@@ -334,10 +334,10 @@ func (f *fixture) olderRole(ctx context.Context, without ...string) (config *res
 		RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: role.Name},
 		Subjects:   []rbacv1.Subject{{APIGroup: rbacv1.GroupName, Kind: rbacv1.UserKind, Name: role.Name}},
 	})).To(Succeed())
-	config = rest.CopyConfig(admin)
+	config = rest.CopyConfig(adminConfig)
 	config.Impersonate.UserName = role.Name
 	return config, func() {
 		GinkgoHelper()
-		change(ctx, role, func(r *rbacv1.ClusterRole) { r.Rules = whole })
+		patchObject(ctx, role, func(r *rbacv1.ClusterRole) { r.Rules = whole })
 	}
 }

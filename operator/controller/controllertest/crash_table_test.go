@@ -16,17 +16,17 @@ var _ = DescribeTable("An operator that crashes after each write", func(ctx Spec
 	f := newFixture(ctx)
 	if from == 1 { // these entries also cover a crash at each step of the bootstrap
 		f.create(from)
-		f.passUntilReady()
+		f.reconcileUntilReady()
 	} else {
 		f.bootstrap(from)
 	}
 	before := len(f.fake.Changes())
 	change(f)
-	died := f.passUntilReady()
+	crashedAfter := f.reconcileUntilReady()
 	Expect(f.fake.Changes()[before:]).To(Equal(changes))
-	Expect(f.fake.CutOff()).To(BeEmpty(), "a member could not be reached by another")
+	Expect(f.fake.ReachabilityFailures()).To(BeEmpty(), "a member could not be reached by another")
 	for _, call := range calls {
-		Expect(died).To(ContainElement(HavePrefix(call)), "the table expects a crash after this call")
+		Expect(crashedAfter).To(ContainElement(HavePrefix(call)), "the table expects a crash after this call")
 	}
 },
 	Entry("scaling up", int32(1), func(f *fixture) { f.scale(3) },
@@ -39,7 +39,7 @@ var _ = DescribeTable("An operator that crashes after each write", func(ctx Spec
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Repair = &v1alpha1.RepairSpec{LostNode: v1alpha1.LostNodeReplace}
 		})
-		f.silence("x-1")
+		f.failNode("x-1")
 	},
 		[]string{"remove x-1", "add x-1", "promote x-1"},
 		"remove", "patch x-members", "delete data-x-1", "delete x-1", "add http://x-1", "patch data-x-1", "promote"),
@@ -47,7 +47,7 @@ var _ = DescribeTable("An operator that crashes after each write", func(ctx Spec
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Repair = &v1alpha1.RepairSpec{QuorumLoss: v1alpha1.QuorumLossRecover}
 		})
-		f.lose("x-0", "x-1")
+		f.loseData("x-0", "x-1")
 	},
 		[]string{"force x-2", "add x-0", "promote x-0", "add x-1", "promote x-1"},
 		"patch data-x-2", "patch x", "patch x-members", "delete data-x-0", "delete data-x-1", "add http://x-0", "add http://x-1", "status"),
@@ -56,13 +56,13 @@ var _ = DescribeTable("An operator that crashes after each write", func(ctx Spec
 		"patch x-ca", "patch x-tls", "patch x-client-tls", "patch x-members", "patch x", "delete x-2", "update https://x-0", "status"),
 	Entry("disabling TLS", int32(1), func(f *fixture) {
 		f.edit(withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
-		f.passUntilReady()
+		f.reconcileUntilReady()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.TLS = nil })
 	},
 		[]string{"update x-0 https", "update x-0 http"},
 		"patch x-members", "patch x", "delete x-0", "update http://x-0"),
 	Entry("rolling the members to enable keyspaces", int32(3), func(f *fixture) {
-		f.tenant(f.namespace, "blue")
+		f.createTenant(f.namespace, "blue")
 		f.edit(withKeyspaces)
 	},
 		[]string{"move x-1"},
@@ -96,5 +96,5 @@ func awaitUnready(f *fixture, pod string) {
 			}
 		}
 		return false
-	}).WithTimeout(patience).Should(BeTrue())
+	}).WithTimeout(waitTimeout).Should(BeTrue())
 }

@@ -35,7 +35,7 @@ var _ = Describe("Extreme values", func() {
 	// resulting object in place of the stored one, and their writes are dry runs too.
 	It("in any CRD field are rejected, or reconciled without affecting other objects", func(ctx SpecContext) {
 		const maxQuotaBytes = 1 << 20
-		f := &stores{fixture: newFixture(ctx), address: freeport.On("127.0.0.1")}
+		f := &keyspaceFixture{fixture: newFixture(ctx), address: freeport.On("127.0.0.1")}
 		f.realMember = f.address
 		f.bootstrap(1, withKeyspaces, func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Keyspaces.Limits = &v1alpha1.KeyspaceLimits{Quota: resource.NewQuantity(maxQuotaBytes, resource.BinarySI)}
@@ -43,23 +43,23 @@ var _ = Describe("Extreme values", func() {
 		f.startMember()
 		f.createOneOfEachKind()
 
-		mgr := newManager(shipped, f.namespace)
+		mgr := newManager(operatorConfig, f.namespace)
 		startManager(mgr)
 		Expect(mgr.GetCache().WaitForCacheSync(ctx)).To(BeTrue())
 		var variant client.Object
-		cached := substitute{client.NewDryRunClient(mgr.GetClient()), mgr.GetClient(), &variant}
-		live := substitute{nil, mgr.GetAPIReader(), &variant}
+		cached := variantClient{client.NewDryRunClient(mgr.GetClient()), mgr.GetClient(), &variant}
+		live := variantClient{nil, mgr.GetAPIReader(), &variant}
 		clusters := f.reconciler(cached, live, f.fake)
-		backupsOf, schedules := (&backups{fixture: f.fixture}).reconcilers(cached, live)
+		backupReconciler, schedules := (&backupFixture{fixture: f.fixture}).reconcilers(cached, live)
 
 		for _, kind := range []struct {
 			stored     client.Object
 			reconciler reconcile.Reconciler
 		}{
-			{f.keyspace("blue"), f.keeper(cached, live)},
-			{f.fetch("b", &v1alpha1.MetaStoreBackup{}), backupsOf},
+			{f.keyspace("blue"), f.keyspaceReconciler(cached, live)},
+			{f.fetch("b", &v1alpha1.MetaStoreBackup{}), backupReconciler},
 			{f.fetch("s", &v1alpha1.MetaStoreBackupSchedule{}), schedules},
-			{f.restored(), f.restorer(cached, live)},
+			{f.getRestore(), f.restoreReconciler(cached, live)},
 			{f.cluster(), clusters},
 		} {
 			forEachAcceptedVariant(ctx, kind.stored, func(o client.Object, what string) {
@@ -72,7 +72,7 @@ var _ = Describe("Extreme values", func() {
 				_, err := clusters.Reconcile(ctx, reconcile.Request{NamespacedName: f.key()})
 				Expect(err).NotTo(HaveOccurred(), what)
 				if _, ok := o.(*v1alpha1.MetaStoreKeyspace); ok {
-					Expect(f.kept("blue")).To(HaveField("Settings.QuotaBytes", BeEquivalentTo(maxQuotaBytes)), what)
+					Expect(f.serverKeyspace("blue")).To(HaveField("Settings.QuotaBytes", BeEquivalentTo(maxQuotaBytes)), what)
 				}
 			})
 		}
@@ -80,25 +80,25 @@ var _ = Describe("Extreme values", func() {
 
 	It("that an older CRD accepted are reported, and break neither lists nor the backup", func(ctx SpecContext) {
 		// The current CRDs reject the value, so it is injected into the API server's responses.
-		config := rest.CopyConfig(shipped)
+		config := rest.CopyConfig(operatorConfig)
 		config.Wrap(func(next http.RoundTripper) http.RoundTripper { return replaceInResponses{next, `"123m"`, `"1e0.5"`} })
 		c, err := client.New(sanitize.Config(config), client.Options{Scheme: scheme, Mapper: kube.RESTMapper()})
 		Expect(err).NotTo(HaveOccurred())
 		resources := &v1alpha1.MemberResources{Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("123m")}}
 		const message = `spec.resources.requests.cpu is "1e0.5", but must be a quantity`
 
-		f := newBackups(ctx)
-		f.serves(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Resources = resources })
-		b := f.take("odd", func(s *v1alpha1.MetaStoreBackupSpec) { s.Resources = resources })
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Resources = resources })
+		b := f.createBackup("odd", func(s *v1alpha1.MetaStoreBackupSpec) { s.Resources = resources })
 		r, _ := f.reconcilers(c, c)
 		Eventually(func(g Gomega) {
 			g.Expect(r.Reconcile(ctx, reconcile.Request{NamespacedName: client.ObjectKeyFromObject(b)})).Error().NotTo(HaveOccurred())
 			g.Expect(f.fetch("odd", b)).To(HaveField("Status.CompletedAt", Not(BeNil())))
-		}).WithTimeout(patience).Should(Succeed())
+		}).WithTimeout(waitTimeout).Should(Succeed())
 		Expect(b.Status.Artifact).NotTo(BeNil())
 		Expect(b.Annotations).To(BeEmpty())
 		Expect(b.Spec.Resources.Requests.Cpu().String()).To(Equal("123m"), "the stored object must not change")
-		Expect(f.events.actions()).To(ContainElement(HavePrefix("Warning Decode InvalidValue: " + message)))
+		Expect(f.events.all()).To(ContainElement(HavePrefix("Warning Decode InvalidValue: " + message)))
 
 		Expect(f.reconciler(c, c, f.fake).Reconcile(ctx, reconcile.Request{NamespacedName: f.key()})).Error().NotTo(HaveOccurred())
 		Expect(conditionOf(f.cluster().Status.Conditions, v1alpha1.ConditionConfigValid)).To(HavePrefix("False ConfigInvalid: " + message))
@@ -124,17 +124,17 @@ func (r replaceInResponses) RoundTrip(req *http.Request) (*http.Response, error)
 }
 
 // createOneOfEachKind adds a ready keyspace, and a backup, a schedule and a restore that have not started.
-func (f *stores) createOneOfEachKind() {
+func (f *keyspaceFixture) createOneOfEachKind() {
 	GinkgoHelper()
 	stop := f.startOperator()
-	f.startThat()
-	f.order("blue")
+	f.startKeyspaceController()
+	f.createKeyspace("blue")
 	f.awaitKeyspace("blue")
 	f.awaitReady()
-	f.stopThat()
+	f.stopKeyspaceController()
 	stop()
-	f.restore(v1alpha1.RestoreInPlace)
-	b := (&backups{fixture: f.fixture}).take("b")
+	f.createRestore(v1alpha1.RestoreInPlace)
+	b := (&backupFixture{fixture: f.fixture}).createBackup("b")
 	s := &v1alpha1.MetaStoreBackupSchedule{}
 	s.Namespace, s.Name = f.namespace, "s"
 	s.Spec.Schedule, s.Spec.Template.Spec = "* * * * *", b.Spec
@@ -155,7 +155,7 @@ func forEachAcceptedVariant(ctx context.Context, stored client.Object, handle fu
 	GinkgoHelper()
 	gvk, err := kube.GroupVersionKindFor(stored)
 	Expect(err).NotTo(HaveOccurred())
-	config := sanitize.Config(admin)
+	config := sanitize.Config(adminConfig)
 	httpClient, err := rest.HTTPClientFor(config)
 	Expect(err).NotTo(HaveOccurred())
 	api, err := apiutil.RESTClientForGVK(gvk, false, false, config, serializer.NewCodecFactory(scheme), httpClient)
@@ -177,7 +177,7 @@ func forEachAcceptedVariant(ctx context.Context, stored client.Object, handle fu
 		variant := reflect.New(reflect.TypeOf(stored).Elem()).Interface().(client.Object)
 		err = req.Namespace(stored.GetNamespace()).Resource(strings.ToLower(gvk.Kind)+"s").Param("dryRun", "All").Body(body).Do(ctx).Into(variant)
 		if apierrors.IsInvalid(err) {
-			if !blames(err, path) {
+			if !mentionsField(err, path) {
 				untested = append(untested, what+": "+err.Error())
 			}
 			return
@@ -205,7 +205,7 @@ func forEachAcceptedVariant(ctx context.Context, stored client.Object, handle fu
 }
 
 // mentionsField reports whether a validation error names the field at path.
-func blames(err error, path []string) bool {
+func mentionsField(err error, path []string) bool {
 	names := slices.DeleteFunc(slices.Clone(path), func(name string) bool { return name == anyItem || name == anyKey })
 	var status apierrors.APIStatus
 	errors.As(err, &status)
@@ -213,27 +213,27 @@ func blames(err error, path []string) bool {
 }
 
 // variantClient is a client that returns a variant in place of the stored object with the same kind and name.
-type substitute struct {
+type variantClient struct {
 	client.Client
 	reader  client.Reader
 	variant *client.Object
 }
 
-func (s substitute) Get(ctx context.Context, key client.ObjectKey, o client.Object, opts ...client.GetOption) error {
+func (s variantClient) Get(ctx context.Context, key client.ObjectKey, o client.Object, opts ...client.GetOption) error {
 	if err := s.reader.Get(ctx, key, o, opts...); err != nil {
 		return err
 	}
 	return s.replace(o)
 }
 
-func (s substitute) List(ctx context.Context, list client.ObjectList, opts ...client.ListOption) error {
+func (s variantClient) List(ctx context.Context, list client.ObjectList, opts ...client.ListOption) error {
 	if err := s.reader.List(ctx, list, opts...); err != nil {
 		return err
 	}
 	return meta.EachListItem(list, s.replace)
 }
 
-func (s substitute) replace(o runtime.Object) error {
+func (s variantClient) replace(o runtime.Object) error {
 	if v := *s.variant; reflect.TypeOf(o) == reflect.TypeOf(v) && o.(client.Object).GetName() == v.GetName() {
 		reflect.ValueOf(o).Elem().Set(reflect.ValueOf(v.DeepCopyObject()).Elem())
 	}

@@ -14,7 +14,7 @@ import (
 
 // loseData wipes the pods and waits until the kubelet reports their failure. The caller must keep the
 // operator from repairing them meanwhile.
-func (f *fixture) lose(pods ...string) {
+func (f *fixture) loseData(pods ...string) {
 	GinkgoHelper()
 	f.wipe(pods...)
 	for _, pod := range pods {
@@ -25,9 +25,9 @@ func (f *fixture) lose(pods ...string) {
 // wipe empties the volumes of all given pods, then stops their processes.
 func (f *fixture) wipe(pods ...string) {
 	GinkgoHelper()
-	claims := f.claims()
+	pvcs := f.pvcs()
 	for _, pod := range pods {
-		f.fake.Wipe(string(claims["data-"+pod].UID))
+		f.fake.Wipe(string(pvcs["data-"+pod].UID))
 	}
 	for _, pod := range pods {
 		f.fake.Stop(pod)
@@ -36,18 +36,18 @@ func (f *fixture) wipe(pods ...string) {
 
 // failNode simulates a pod whose node is down: the process is gone, and no kubelet confirms termination when
 // the pod is deleted.
-func (f *fixture) silence(pod string) {
+func (f *fixture) failNode(pod string) {
 	GinkgoHelper()
 	p := f.pods()[pod]
 	f.kubelet.hold(&p, true)
 	f.fake.Stop(pod)
-	nodeReady(f.ctx, corev1.ConditionUnknown)
-	DeferCleanup(func(ctx SpecContext) { nodeReady(ctx, corev1.ConditionTrue) })
-	f.unready(p)
+	setNodeReady(f.ctx, corev1.ConditionUnknown)
+	DeferCleanup(func(ctx SpecContext) { setNodeReady(ctx, corev1.ConditionTrue) })
+	f.markUnready(p)
 }
 
 // setNodeReady sets the node's Ready condition, with a transition time of one minute ago.
-func nodeReady(ctx context.Context, status corev1.ConditionStatus) {
+func setNodeReady(ctx context.Context, status corev1.ConditionStatus) {
 	GinkgoHelper()
 	n := &corev1.Node{}
 	Expect(kube.Get(ctx, client.ObjectKey{Name: nodeName}, n)).To(Succeed())
@@ -58,12 +58,12 @@ func nodeReady(ctx context.Context, status corev1.ConditionStatus) {
 }
 
 // bindToNode binds the pod's PVC to a local volume on the given node.
-func (f *fixture) bind(pod, node string) {
+func (f *fixture) bindToNode(pod, node string) {
 	GinkgoHelper()
-	f.bindClaim("data-"+pod, node)
+	f.bindPVCToNode("data-"+pod, node)
 }
 
-func (f *fixture) bindClaim(name, node string) {
+func (f *fixture) bindPVCToNode(name, node string) {
 	GinkgoHelper()
 	pv := &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{Name: f.namespace + "-" + name},
@@ -77,15 +77,15 @@ func (f *fixture) bindClaim(name, node string) {
 		},
 	}
 	Expect(kube.Create(f.ctx, pv)).To(Succeed())
-	claim := &corev1.PersistentVolumeClaim{}
-	Expect(kube.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: name}, claim)).To(Succeed())
-	base := claim.DeepCopy()
-	claim.Spec.VolumeName = pv.Name
-	Expect(kube.Patch(f.ctx, claim, client.MergeFrom(base))).To(Succeed())
+	pvc := &corev1.PersistentVolumeClaim{}
+	Expect(kube.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: name}, pvc)).To(Succeed())
+	base := pvc.DeepCopy()
+	pvc.Spec.VolumeName = pv.Name
+	Expect(kube.Patch(f.ctx, pvc, client.MergeFrom(base))).To(Succeed())
 }
 
 // markUnready marks a pod as not ready, as the kubelet or the node controller would.
-func (f *fixture) unready(pod corev1.Pod) {
+func (f *fixture) markUnready(pod corev1.Pod) {
 	GinkgoHelper()
 	base := pod.DeepCopy()
 	c := readyCondition(&pod)

@@ -32,10 +32,10 @@ import (
 
 // recordDir is where the kstatus spec saves its objects as test data for other tests:
 // -record=../../../hack/test/install/testdata/health
-var record = flag.String("record", "", "directory in which to save the cluster object in each state")
+var recordDir = flag.String("record", "", "directory in which to save the cluster object in each state")
 
 // clusterManifest is a typical hand-written manifest with some optional fields.
-const manifestOfX = `apiVersion: metastore.io/v1alpha1
+const clusterManifest = `apiVersion: metastore.io/v1alpha1
 kind: MetaStoreCluster
 metadata:
   name: x
@@ -68,28 +68,28 @@ var _ = Describe("A manifest that is applied repeatedly", func() {
 	It("changes nothing, with any field manager and apply mode", func(ctx SpecContext) {
 		f.ctx = ctx
 		k := newKubectl(f.namespace)
-		k.apply(ctx, manifestOfX)
+		k.apply(ctx, clusterManifest)
 		stop := f.startOperator()
 		f.awaitReady()
-		generation, set, pods := f.cluster().Generation, f.set(), podUIDs(f)
+		generation, set, pods := f.cluster().Generation, f.statefulSet(), podUIDs(f)
 		for _, how := range [][]string{
 			{}, // client-side, as kubectl and Argo CD do
 			{"--server-side", "--field-manager=argocd-controller", "--force-conflicts"},
 			{"--server-side", "--field-manager=kustomize-controller"}, // Flux; a conflict would be an error
 		} {
 			By("kubectl apply " + strings.Join(how, " "))
-			k.apply(ctx, manifestOfX, how...) // the first apply records field ownership
+			k.apply(ctx, clusterManifest, how...) // the first apply records field ownership
 			f.awaitReady()
 			version := f.cluster().ResourceVersion
-			k.apply(ctx, manifestOfX, how...)
-			Expect(k.diff(ctx, manifestOfX)).To(BeEmpty())
+			k.apply(ctx, clusterManifest, how...)
+			Expect(k.diff(ctx, clusterManifest)).To(BeEmpty())
 			f.awaitReady()
 			Expect(f.cluster().ResourceVersion).To(Equal(version))
 		}
 		stop()
 		f.expectNothingWritten()
 		Expect(f.cluster().Generation).To(Equal(generation))
-		Expect(f.set().Generation).To(Equal(set.Generation))
+		Expect(f.statefulSet().Generation).To(Equal(set.Generation))
 		Expect(podUIDs(f)).To(Equal(pods))
 		for _, m := range f.cluster().ManagedFields {
 			if m.Manager == "metastore-operator" {
@@ -102,7 +102,7 @@ var _ = Describe("A manifest that is applied repeatedly", func() {
 		f.ctx = ctx
 		rewriteImages(ctx, f.namespace, kinds...)
 		k := newKubectl(f.namespace)
-		k.apply(ctx, manifestOfX)
+		k.apply(ctx, clusterManifest)
 		stop := f.startOperator()
 		f.awaitReady()
 		for name, pod := range f.pods() {
@@ -111,11 +111,11 @@ var _ = Describe("A manifest that is applied repeatedly", func() {
 		stop()
 		f.expectNothingWritten()
 		f.startOperator()
-		before := len(f.events.actions())
-		k.apply(ctx, strings.Replace(manifestOfX, "retention: 1h", "retention: 2h", 1))
+		before := len(f.events.all())
+		k.apply(ctx, strings.Replace(clusterManifest, "retention: 1h", "retention: 2h", 1))
 		f.awaitRolled(before)
-		before = len(f.events.actions())
-		k.apply(ctx, strings.Replace(manifestOfX, "spec:\n", "spec:\n  version: 1.4.9\n", 1))
+		before = len(f.events.all())
+		k.apply(ctx, strings.Replace(clusterManifest, "spec:\n", "spec:\n  version: 1.4.9\n", 1))
 		f.awaitRolled(before)
 		for name, pod := range f.pods() {
 			Expect(pod.Spec.Containers[0].Image).To(And(HavePrefix(mirror), HaveSuffix(":1.4.9")), "pod %s", name)
@@ -138,7 +138,7 @@ var _ = Describe("A manifest that is applied repeatedly", func() {
 			c.Spec.Server = &v1alpha1.ServerSpec{SnapshotCount: ptr.To(int64(5000))}
 		})
 		Expect(f.kstatus("changed")).To(Equal(status.InProgressStatus))
-		Eventually(func() *v1alpha1.OperationStatus { return f.cluster().Status.Operation }).WithTimeout(patience).ShouldNot(BeNil())
+		Eventually(func() *v1alpha1.OperationStatus { return f.cluster().Status.Operation }).WithTimeout(waitTimeout).ShouldNot(BeNil())
 		Expect(f.kstatus("rolling")).To(Equal(status.InProgressStatus))
 		f.kubelet.hold(&pod, false)
 		f.awaitReady()
@@ -153,7 +153,7 @@ var _ = Describe("A manifest that is applied repeatedly", func() {
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Paused, c.Spec.Hibernated = false, true })
 		Eventually(func() string {
 			return meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionReady).Reason
-		}).WithTimeout(patience).Should(Equal(plan.ReasonHibernated))
+		}).WithTimeout(waitTimeout).Should(Equal(plan.ReasonHibernated))
 		Expect(f.kstatus("hibernated")).To(Equal(status.InProgressStatus))
 	})
 })
@@ -165,11 +165,11 @@ func (f *fixture) kstatus(state string) status.Status {
 	o := &unstructured.Unstructured{}
 	o.SetGroupVersionKind(v1alpha1.GroupVersion.WithKind(v1alpha1.KindMetaStoreCluster))
 	Expect(kube.Get(f.ctx, f.key(), o)).To(Succeed())
-	if *record != "" {
+	if *recordDir != "" {
 		o.SetManagedFields(nil)
 		data, err := yaml.Marshal(o.Object)
 		Expect(err).NotTo(HaveOccurred())
-		Expect(os.WriteFile(filepath.Join(*record, "cluster-"+state+".yaml"), data, 0o644)).To(Succeed())
+		Expect(os.WriteFile(filepath.Join(*recordDir, "cluster-"+state+".yaml"), data, 0o644)).To(Succeed())
 	}
 	result, err := status.Compute(o)
 	Expect(err).NotTo(HaveOccurred())
@@ -188,8 +188,8 @@ func podUIDs(f *fixture) map[string]types.UID {
 // the number of events before the change.
 func (f *fixture) awaitRolled(before int) {
 	GinkgoHelper()
-	restarted := func() []string { return restarts(f.events.actions()[before:]) }
-	Eventually(restarted).WithTimeout(patience).ShouldNot(BeEmpty())
+	restarted := func() []string { return restarts(f.events.all()[before:]) }
+	Eventually(restarted).WithTimeout(waitTimeout).ShouldNot(BeEmpty())
 	f.awaitReady()
 	Expect(restarted()).To(ConsistOf("DeletePod pod 0"))
 }
@@ -200,7 +200,7 @@ type kubectl struct{ namespace, kubeconfig string }
 func newKubectl(namespace string) kubectl {
 	GinkgoHelper()
 	file := filepath.Join(GinkgoT().TempDir(), "kubeconfig")
-	Expect(os.WriteFile(file, kubeconfig(admin, admin.BearerToken), 0o600)).To(Succeed())
+	Expect(os.WriteFile(file, kubeconfig(adminConfig, adminConfig.BearerToken), 0o600)).To(Succeed())
 	return kubectl{namespace: namespace, kubeconfig: file}
 }
 
@@ -234,7 +234,7 @@ const mirror = "mirror.test/"
 // in a namespace, as some companies do.
 func rewriteImages(ctx context.Context, namespace string, kinds ...string) {
 	GinkgoHelper()
-	server := httptest.NewTLSServer(http.HandlerFunc(rewrite))
+	server := httptest.NewTLSServer(http.HandlerFunc(serveImageWebhook))
 	DeferCleanup(server.Close)
 	hook := &admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: namespace}}
 	for _, kind := range kinds {
@@ -262,7 +262,7 @@ func rewriteImages(ctx context.Context, namespace string, kinds ...string) {
 }
 
 // serveImageWebhook handles one AdmissionReview.
-func rewrite(w http.ResponseWriter, r *http.Request) {
+func serveImageWebhook(w http.ResponseWriter, r *http.Request) {
 	review := admissionv1.AdmissionReview{}
 	if err := json.NewDecoder(r.Body).Decode(&review); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)

@@ -15,17 +15,17 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-func (c countedMembers) Work(ctx context.Context, e map[member.ID]string) (member.Work, error) {
-	return c.n.members.Work(ctx, e)
+func (c recordingMembers) Load(ctx context.Context, e map[member.ID]string) (member.Load, error) {
+	return c.recorder.members.Load(ctx, e)
 }
 
-func (c countedMembers) AddGroup(ctx context.Context, e []string) (uint32, error) {
-	id, err := c.n.members.AddGroup(ctx, e)
-	return id, c.n.count("add group", fmt.Sprint(id), err)
+func (c recordingMembers) AddGroup(ctx context.Context, e []string) (uint32, error) {
+	id, err := c.recorder.members.AddGroup(ctx, e)
+	return id, c.recorder.record("add group", fmt.Sprint(id), err)
 }
 
-func (c countedMembers) MoveKeyspace(ctx context.Context, e []string, name string, to uint32) error {
-	return c.n.count("move keyspace", name, c.n.members.MoveKeyspace(ctx, e, name, to))
+func (c recordingMembers) MoveKeyspace(ctx context.Context, e []string, name string, to uint32) error {
+	return c.recorder.record("move keyspace", name, c.recorder.members.MoveKeyspace(ctx, e, name, to))
 }
 
 var _ = Describe("The Raft groups of a cluster", func() {
@@ -36,7 +36,7 @@ var _ = Describe("The Raft groups of a cluster", func() {
 		r := f.reconciler(kube, kube, f.fake)
 		var ahead time.Duration
 		r.Now = func() time.Time { return time.Now().Add(ahead) }
-		pass := func() {
+		reconcileOnce := func() {
 			GinkgoHelper()
 			_, err := r.Reconcile(ctx, request(f))
 			Expect(err).NotTo(HaveOccurred())
@@ -46,25 +46,25 @@ var _ = Describe("The Raft groups of a cluster", func() {
 			GinkgoHelper()
 			ahead += d
 			f.fake.Serve(d)
-			pass()
+			reconcileOnce()
 			return ptr.Deref(f.cluster().Status.Groups, v1alpha1.GroupsStatus{})
 		}
 		awaitSteady := func() {
 			GinkgoHelper()
 			Eventually(func() string {
-				pass()
+				reconcileOnce()
 				if reason := ptr.Deref(f.cluster().Status.Groups, v1alpha1.GroupsStatus{}).Reason; reason != "Measuring" {
 					return "the Raft groups are waiting: " + reason
 				}
-				return f.settled(f.cluster())
-			}).WithTimeout(patience).WithPolling(pollingPasses).Should(BeEmpty())
+				return f.notConvergedReason(f.cluster())
+			}).WithTimeout(waitTimeout).WithPolling(reconcilePollInterval).Should(BeEmpty())
 		}
 		for _, name := range []string{"a", "b", "c", "d"} {
-			f.fake.Host(name, 3000)
+			f.fake.AddKeyspace(name, 3000)
 		}
 		awaitSteady()
 		for pod := range f.pods() {
-			f.fake.Quota(pod, 1<<30)
+			f.fake.SetQuota(pod, 1<<30)
 		}
 		everywhere := func(a, b, c, d uint32) map[string]uint32 { return map[string]uint32{"a": a, "b": b, "c": c, "d": d} }
 
@@ -78,26 +78,26 @@ var _ = Describe("The Raft groups of a cluster", func() {
 		status := after(4 * time.Minute)
 		Expect(status.Count).To(BeEquivalentTo(2))
 		Expect(status.LastChange).To(Equal("added Raft group 2 because the leader of group 1 was overloaded"))
-		Expect(f.events.actions()).To(ContainElement("Normal AddGroup LeaderBusy: " + status.LastChange))
-		Expect(f.fake.Placed()).To(Equal(everywhere(1, 1, 1, 1)))
+		Expect(f.events.all()).To(ContainElement("Normal AddGroup LeaderBusy: " + status.LastChange))
+		Expect(f.fake.Placement()).To(Equal(everywhere(1, 1, 1, 1)))
 
 		By("moving keyspaces one at a time")
 		f.fake.MoveSlowly(1)
 		after(11 * time.Second)
-		Expect(f.fake.Placed()).To(Equal(everywhere(1, 1, 1, 1)), "the move is still in progress")
+		Expect(f.fake.Placement()).To(Equal(everywhere(1, 1, 1, 1)), "the move is still in progress")
 		status = after(time.Second)
-		Expect(f.fake.Placed()).To(Equal(everywhere(2, 1, 1, 1)))
+		Expect(f.fake.Placement()).To(Equal(everywhere(2, 1, 1, 1)))
 		Expect(status.LastChange).To(Equal("moved keyspace a from Raft group 1 to the less loaded group 2"))
 		Expect(after(time.Second).Reason).To(Equal("Settling"))
 		after(10 * time.Second)
-		Expect(f.fake.Placed()).To(Equal(everywhere(2, 2, 1, 1)))
+		Expect(f.fake.Placement()).To(Equal(everywhere(2, 2, 1, 1)))
 
 		By("converging")
 		for range 20 {
 			status = after(time.Minute)
 		}
 		Expect(status.Reason).To(Equal("Even"))
-		Expect(f.fake.Placed()).To(Equal(everywhere(2, 2, 1, 1)))
+		Expect(f.fake.Placement()).To(Equal(everywhere(2, 2, 1, 1)))
 
 		By("reporting why the load is unknown")
 		f.fake.Fail(func(call string) error {
@@ -113,28 +113,28 @@ var _ = Describe("The Raft groups of a cluster", func() {
 
 		By("disabling group management")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces.MaxGroups = nil })
-		pass()
+		reconcileOnce()
 		Expect(f.cluster().Status.Groups).To(BeNil())
 	})
 })
 
 var _ = Describe("A member", func() {
 	It("reports its load to the operator, and moves a keyspace on request", func(ctx SpecContext) {
-		f := newStores(ctx, closed)
-		f.order("blue")
+		f := newKeyspaceFixture(ctx, withMutualTLS)
+		f.createKeyspace("blue")
 		f.awaitKeyspace("blue")
-		keyspaces, endpoints := f.asOperator()
+		keyspaces, endpoints := f.operatorClient()
 		members, name := keyspaces.(member.Groups), resources.KeyspaceName(f.namespace, "blue")
-		work := func() member.Work {
-			w, err := members.Work(ctx, map[member.ID]string{1: endpoints[0]})
+		work := func() member.Load {
+			w, err := members.Load(ctx, map[member.ID]string{1: endpoints[0]})
 			Expect(err).NotTo(HaveOccurred())
 			return w
 		}
 		before := work()
 		Expect(before.Groups).To(HaveLen(1))
 		Expect(before.Groups[0].Leader).NotTo(BeZero())
-		Expect(before.Processors[1].Seconds).To(BeNumerically(">", 0))
-		Expect(before.Processors[1].Count).To(BeNumerically(">=", 1))
+		Expect(before.CPU[1].Seconds).To(BeNumerically(">", 0))
+		Expect(before.CPU[1].Count).To(BeNumerically(">=", 1))
 		Expect(before.Upgraded).To(BeTrue())
 		upgrades := keyspaces.(member.Upgrades)
 		level, err := upgrades.FinishUpgrade(ctx, endpoints)
@@ -142,13 +142,13 @@ var _ = Describe("A member", func() {
 		Expect(upgrades.FeatureLevels(ctx, endpoints)).To(Equal(member.FeatureLevels{Used: level, Supported: level}))
 
 		Expect(members.AddGroup(ctx, endpoints)).To(BeEquivalentTo(2))
-		Eventually(func() error { return members.MoveKeyspace(ctx, endpoints, name, 2) }).WithTimeout(patience).Should(Succeed())
+		Eventually(func() error { return members.MoveKeyspace(ctx, endpoints, name, 2) }).WithTimeout(waitTimeout).Should(Succeed())
 		after := work()
 		Expect(after.Groups).To(HaveLen(2))
 		Expect(after.Keyspaces).To(HaveLen(1))
 		Expect(after.Keyspaces[0].Name).To(Equal(name))
 		Expect(after.Keyspaces[0].Group).To(BeEquivalentTo(2))
 		s := f.secret("blue-keyspace")
-		Expect(f.opens(s, s)()).To(Succeed())
+		Expect(f.tryAccess(s, s)()).To(Succeed())
 	})
 })

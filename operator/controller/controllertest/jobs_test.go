@@ -18,16 +18,16 @@ import (
 )
 
 // jobCommand fakes the command in a Job's container. The container keeps running while done is false.
-type command func(args []string) (message string, exit int32, done bool)
+type jobCommand func(args []string) (message string, exit int32, done bool)
 
 // setJobCommand sets the command that Job pods run.
-func (k *kubelet) runs(c command) {
+func (k *kubelet) setJobCommand(c jobCommand) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.command = c
 }
 
-func (k *kubelet) runsNow() command {
+func (k *kubelet) currentJobCommand() jobCommand {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.command
@@ -47,7 +47,7 @@ func (k *kubelet) runJob(ctx context.Context, pod *corev1.Pod) error {
 	case terminated(pod):
 		return nil
 	case pod.Spec.NodeName == "":
-		if missing, err := k.missingClaim(ctx, pod); err != nil || missing == "" {
+		if missing, err := k.missingPVC(ctx, pod); err != nil || missing == "" {
 			binding := &corev1.Binding{Target: corev1.ObjectReference{Kind: "Node", Name: nodeName}}
 			return client.IgnoreNotFound(k.client.SubResource("binding").Create(ctx, pod, binding))
 		} else {
@@ -59,7 +59,7 @@ func (k *kubelet) runJob(ctx context.Context, pod *corev1.Pod) error {
 	status := corev1.ContainerStatus{Name: resources.Container, Image: "test", ImageID: "test"}
 	pod.Status.Phase = corev1.PodRunning
 	missing, err := k.missingSecret(ctx, pod)
-	switch run := k.runsNow(); {
+	switch run := k.currentJobCommand(); {
 	case err != nil:
 		return err
 	case missing != "":
@@ -107,13 +107,13 @@ var _ = Describe("The fake kubelet", func() {
 	})
 })
 
-func (k *kubelet) missingClaim(ctx context.Context, pod *corev1.Pod) (string, error) {
+func (k *kubelet) missingPVC(ctx context.Context, pod *corev1.Pod) (string, error) {
 	for _, v := range pod.Spec.Volumes {
 		if v.PersistentVolumeClaim == nil {
 			continue
 		}
-		claim := &corev1.PersistentVolumeClaim{}
-		err := k.client.Get(ctx, client.ObjectKey{Namespace: pod.Namespace, Name: v.PersistentVolumeClaim.ClaimName}, claim)
+		pvc := &corev1.PersistentVolumeClaim{}
+		err := k.client.Get(ctx, client.ObjectKey{Namespace: pod.Namespace, Name: v.PersistentVolumeClaim.ClaimName}, pvc)
 		if apierrors.IsNotFound(err) {
 			return v.PersistentVolumeClaim.ClaimName, nil
 		}
@@ -142,45 +142,45 @@ func (k *kubelet) missingSecret(ctx context.Context, pod *corev1.Pod) (string, e
 }
 
 // fakeStore fakes a namespace's backup destination and the commands that operate on it.
-type store struct {
+type fakeStore struct {
 	mu sync.Mutex
 	// artifacts maps artifact names to creation times.
 	artifacts map[string]metav1.Time
 	// failureReason returns the reason for which a subcommand such as "take" fails, or "" for success.
-	refuse func(verb string) string
+	failureReason func(verb string) string
 	// hold reports whether a subcommand should keep running.
 	hold  func(verb string) bool
 	calls []string
 	args  [][]string
 }
 
-func newStore() *store {
-	return &store{artifacts: map[string]metav1.Time{}, refuse: func(string) string { return "" }, hold: func(string) bool { return false }}
+func newFakeStore() *fakeStore {
+	return &fakeStore{artifacts: map[string]metav1.Time{}, failureReason: func(string) string { return "" }, hold: func(string) bool { return false }}
 }
 
-func (s *store) run(args []string) (string, int32, bool) {
+func (s *fakeStore) run(args []string) (string, int32, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	verb, name := args[1], args[2]
 	if s.hold(verb) {
 		return "", 0, false
 	}
-	s.calls, s.args = append(s.calls, verb+" "+backupOf(name)), append(s.args, args)
-	if reason := s.refuse(verb); reason != "" {
+	s.calls, s.args = append(s.calls, verb+" "+backupNameOf(name)), append(s.args, args)
+	if reason := s.failureReason(verb); reason != "" {
 		exit := int32(1)
 		if reason == "InvalidArgument" {
 			exit = 2
 		}
 		return fmt.Sprintf(`{"ok":false,"reason":%q,"message":"the store says so"}`, reason), exit, true
 	}
-	at, there := s.artifacts[name]
+	at, exists := s.artifacts[name]
 	switch {
-	case verb == "delete" && !there:
+	case verb == "delete" && !exists:
 		return `{"ok":false,"reason":"NotFound","message":"there is none"}`, 1, true
 	case verb == "delete":
 		delete(s.artifacts, name)
 		return `{"ok":true}`, 0, true
-	case there:
+	case exists:
 		return fmt.Sprintf(`{"ok":false,"reason":"AlreadyExists","message":"there is one","manifest":%s}`, manifestAt(at)), 1, true
 	}
 	s.artifacts[name] = metav1.Now()
@@ -189,7 +189,7 @@ func (s *store) run(args []string) (string, int32, bool) {
 
 // backupNameOf extracts the backup from an artifact name, NAMESPACE/CLUSTER/BACKUP/ID. Older operators
 // omitted the ID.
-func backupOf(artifact string) string { return strings.Split(artifact, "/")[2] }
+func backupNameOf(artifact string) string { return strings.Split(artifact, "/")[2] }
 
 func manifestAt(at metav1.Time) string {
 	return fmt.Sprintf(`{"format":1,"createdAt":%q,"clusterID":"c1","memberID":"m","version":"0.1.0","revision":42,"raftIndex":50,"raftTerm":2,`+
@@ -198,31 +198,31 @@ func manifestAt(at metav1.Time) string {
 }
 
 // put stores an artifact that does not belong to the backup under test.
-func (s *store) put(name string, at metav1.Time) {
+func (s *fakeStore) put(name string, at metav1.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.artifacts[name] = at
 }
 
-func (s *store) has(name string) bool {
+func (s *fakeStore) has(name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	_, ok := s.artifacts[name]
 	return ok
 }
 
-func (s *store) called() []string {
+func (s *fakeStore) recordedCalls() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.calls)
 }
 
 // setHooks replaces each hook for which the argument is not nil.
-func (s *store) change(refuse func(verb string) string, hold func(verb string) bool) {
+func (s *fakeStore) setHooks(refuse func(verb string) string, hold func(verb string) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if refuse != nil {
-		s.refuse = refuse
+		s.failureReason = refuse
 	}
 	if hold != nil {
 		s.hold = hold

@@ -28,21 +28,21 @@ import (
 )
 
 // withMutualTLS requires client certificates, and TLS on the peer port.
-func closed(c *v1alpha1.MetaStoreCluster) {
+func withMutualTLS(c *v1alpha1.MetaStoreCluster) {
 	withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned)(c)
 	c.Spec.TLS.Client.ClientCertificates = v1alpha1.ClientCertificatesRequired
 }
 
-func deletesData(k *v1alpha1.MetaStoreKeyspace) { k.Spec.DeletionPolicy = v1alpha1.KeyspaceDelete }
+func withDataDeletion(k *v1alpha1.MetaStoreKeyspace) { k.Spec.DeletionPolicy = v1alpha1.KeyspaceDelete }
 
 // These specs share one cluster, because most of them only need their own keyspace.
-var _ = Describe("A keyspace", mainPath, Ordered, func() {
-	var f *stores
-	BeforeAll(func(ctx SpecContext) { f = newStores(context.WithoutCancel(ctx), closed) })
+var _ = Describe("A keyspace", happyPath, Ordered, func() {
+	var f *keyspaceFixture
+	BeforeAll(func(ctx SpecContext) { f = newKeyspaceFixture(context.WithoutCancel(ctx), withMutualTLS) })
 
 	It("is accessible only with its own Secret", func(ctx SpecContext) {
-		f.order("blue")
-		f.order("red", func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.SecretName = "etcd-of-red" })
+		f.createKeyspace("blue")
+		f.createKeyspace("red", func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.SecretName = "etcd-of-red" })
 		f.awaitKeyspace("blue")
 		f.awaitKeyspace("red")
 		blue, red := f.secret("blue-keyspace"), f.secret("etcd-of-red")
@@ -53,38 +53,38 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 
 		_, err := f.connectTo(blue, blue).Put(ctx, "greeting", "hello")
 		Expect(err).NotTo(HaveOccurred())
-		Expect(f.opens(red, red)()).To(Succeed())
-		Expect(f.opens(blue, red)()).NotTo(Succeed())
-		Expect(f.opens(red, blue)()).NotTo(Succeed())
+		Expect(f.tryAccess(red, red)()).To(Succeed())
+		Expect(f.tryAccess(blue, red)()).NotTo(Succeed())
+		Expect(f.tryAccess(red, blue)()).NotTo(Succeed())
 		others, err := f.connectTo(red, red).Get(ctx, "greeting")
 		Expect(err).NotTo(HaveOccurred())
 		Expect(others.Count).To(BeZero())
-		ofDefault := red.DeepCopy()
-		ofDefault.Data["endpoint"] = []byte("https://localhost:2379")
-		Expect(f.opens(ofDefault, red)()).NotTo(Succeed(), "a tenant can access the default keyspace")
+		defaultSecret := red.DeepCopy()
+		defaultSecret.Data["endpoint"] = []byte("https://localhost:2379")
+		Expect(f.tryAccess(defaultSecret, red)()).NotTo(Succeed(), "a tenant can access the default keyspace")
 
 		status := f.keyspace("blue").Status
 		Expect(status.Keyspace).To(Equal(name))
 		Expect(status.Endpoints).To(Equal([]string{string(blue.Data["endpoint"])}))
 		Expect(status.SecretName).To(Equal("blue-keyspace"))
 		Expect(status.QuotaBytes).To(BeNumerically(">", 0))
-		Expect(f.says("blue", v1alpha1.ConditionIsolated)()).To(HavePrefix("True"))
+		Expect(f.keyspaceCondition("blue", v1alpha1.ConditionIsolated)()).To(HavePrefix("True"))
 	})
 
 	It("cannot be managed with the cluster's client certificate for the default keyspace", func(ctx SpecContext) {
-		f.order("guarded")
+		f.createKeyspace("guarded")
 		f.awaitKeyspace("guarded")
 		Expect(f.cluster().Status.TLS.Administrators).To(BeTrue())
-		_, endpoints := f.asOperator()
+		_, endpoints := f.operatorClient()
 
-		shown := f.secret(resources.ClientSecretName(f.name)).Data
-		pair, err := tls.X509KeyPair(shown["tls.crt"], shown["tls.key"])
+		reported := f.secret(resources.ClientSecretName(f.name)).Data
+		pair, err := tls.X509KeyPair(reported["tls.crt"], reported["tls.key"])
 		Expect(err).NotTo(HaveOccurred())
 		config := &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{pair}}
-		Expect(config.RootCAs.AppendCertsFromPEM(shown["ca.crt"])).To(BeTrue())
-		asClient := member.NewEtcd(member.Options{}).With(member.Credentials{TLS: config, Cluster: "as a client"})
+		Expect(config.RootCAs.AppendCertsFromPEM(reported["ca.crt"])).To(BeTrue())
+		asClient := member.NewEtcdClient(member.Options{}).WithCredentials(member.Credentials{TLS: config, Cluster: "as a client"})
 
-		Expect(asClient.Look(ctx, endpoints).ListErr).NotTo(HaveOccurred())
+		Expect(asClient.Observe(ctx, endpoints).ListErr).NotTo(HaveOccurred())
 		name := resources.KeyspaceName(f.namespace, "guarded")
 		for _, err := range []error{
 			asClient.DeleteKeyspace(ctx, endpoints, name),
@@ -92,29 +92,29 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		} {
 			Expect(grpcstatus.Code(err)).To(Equal(codes.PermissionDenied), "%v", err)
 		}
-		Expect(f.says("guarded", v1alpha1.ConditionIsolated)()).To(HavePrefix("True"))
+		Expect(f.keyspaceCondition("guarded", v1alpha1.ConditionIsolated)()).To(HavePrefix("True"))
 	})
 
 	It("applies the limits in its spec, and reverts to the defaults", func(ctx SpecContext) {
-		f.order("limited", func(k *v1alpha1.MetaStoreKeyspace) {
+		f.createKeyspace("limited", func(k *v1alpha1.MetaStoreKeyspace) {
 			k.Spec.Quota, k.Spec.Watchers, k.Spec.History = ptr.To(resource.MustParse("8Mi")), ptr.To(int64(7)), "1h30m"
 		})
 		f.awaitKeyspace("limited")
 		limits := func() member.KeyspaceSettings {
-			k, err := f.kept("limited")
+			k, err := f.serverKeyspace("limited")
 			Expect(err).NotTo(HaveOccurred())
 			k.Settings.ClientCA = nil
 			return k.Settings
 		}
 		Expect(limits()).To(Equal(member.KeyspaceSettings{QuotaBytes: 8 << 20, Watchers: 7, HistorySeconds: 5400}))
-		change(ctx, f.keyspace("limited"), func(k *v1alpha1.MetaStoreKeyspace) {
+		patchObject(ctx, f.keyspace("limited"), func(k *v1alpha1.MetaStoreKeyspace) {
 			k.Spec.Quota, k.Spec.Watchers, k.Spec.History, k.Spec.RequestsPerSecond = nil, nil, "", ptr.To(int64(50))
 		})
-		Eventually(limits).WithTimeout(patience).Should(Equal(member.KeyspaceSettings{RequestsPerSecond: 50}))
+		Eventually(limits).WithTimeout(waitTimeout).Should(Equal(member.KeyspaceSettings{RequestsPerSecond: 50}))
 	})
 
 	It("reports an exceeded quota, and recovers when the quota is raised", func(ctx SpecContext) {
-		f.order("full", func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.Quota = ptr.To(resource.MustParse("1Mi")) })
+		f.createKeyspace("full", func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.Quota = ptr.To(resource.MustParse("1Mi")) })
 		f.awaitKeyspace("full")
 		s := f.secret("full-keyspace")
 		c := f.connectTo(s, s)
@@ -123,9 +123,9 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 			_, err = c.Put(ctx, strings.Repeat("x", i+1), strings.Repeat("x", 100_000))
 		}
 		Expect(err).To(MatchError(ContainSubstring("database space exceeded")))
-		Eventually(f.says("full", v1alpha1.ConditionStalled)).WithTimeout(patience).Should(HavePrefix("True Full: The keyspace has reached its quota of 1048576 bytes"))
+		Eventually(f.keyspaceCondition("full", v1alpha1.ConditionStalled)).WithTimeout(waitTimeout).Should(HavePrefix("True Full: The keyspace has reached its quota of 1048576 bytes"))
 		Expect(f.metric("metastore_operator_keyspace_not_ready_since_timestamp_seconds", "keyspace")).To(HaveKey("full"))
-		change(ctx, f.keyspace("full"), func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.Quota = ptr.To(resource.MustParse("50Mi")) })
+		patchObject(ctx, f.keyspace("full"), func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.Quota = ptr.To(resource.MustParse("50Mi")) })
 		f.awaitKeyspace("full")
 		Expect(f.metric("metastore_operator_keyspace_not_ready_since_timestamp_seconds", "keyspace")).NotTo(HaveKey("full"))
 		_, err = c.Put(ctx, "y", "y")
@@ -133,7 +133,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 	})
 
 	It("accepts writes again after data is deleted", func(ctx SpecContext) {
-		f.order("cleaned", func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.Quota = ptr.To(resource.MustParse("1Mi")) })
+		f.createKeyspace("cleaned", func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.Quota = ptr.To(resource.MustParse("1Mi")) })
 		f.awaitKeyspace("cleaned")
 		s := f.secret("cleaned-keyspace")
 		c := f.connectTo(s, s)
@@ -141,7 +141,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		for i := 0; i < 100 && err == nil; i++ {
 			_, err = c.Put(ctx, strings.Repeat("x", i+1), strings.Repeat("x", 100_000))
 		}
-		Eventually(f.says("cleaned", v1alpha1.ConditionStalled)).WithTimeout(patience).Should(HavePrefix("True Full: "))
+		Eventually(f.keyspaceCondition("cleaned", v1alpha1.ConditionStalled)).WithTimeout(waitTimeout).Should(HavePrefix("True Full: "))
 		gone, err := c.Delete(ctx, "x", clientv3.WithPrefix())
 		Expect(err).NotTo(HaveOccurred())
 		_, err = c.Compact(ctx, gone.Header.Revision, clientv3.WithCompactPhysical())
@@ -152,27 +152,27 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 	})
 
 	It("gets a new CA when its Secret is deleted", func(ctx SpecContext) {
-		f.order("leaked")
+		f.createKeyspace("leaked")
 		f.awaitKeyspace("leaked")
 		old := f.secret("leaked-keyspace")
 		Expect(kube.Delete(ctx, old)).To(Succeed())
 		Eventually(func(g Gomega) {
 			s := &corev1.Secret{}
 			g.Expect(kube.Get(ctx, client.ObjectKeyFromObject(old), s)).To(Succeed())
-			g.Expect(f.opens(s, s)()).To(Succeed())
-			g.Expect(f.opens(old, old)()).NotTo(Succeed())
-		}).WithTimeout(patience).Should(Succeed())
+			g.Expect(f.tryAccess(s, s)()).To(Succeed())
+			g.Expect(f.tryAccess(old, old)()).NotTo(Succeed())
+		}).WithTimeout(waitTimeout).Should(Succeed())
 	})
 
 	It("backs off if another client keeps changing its Secret", func(ctx SpecContext) {
-		f.order("contested")
+		f.createKeyspace("contested")
 		f.awaitKeyspace("contested")
-		stalled := f.says("contested", v1alpha1.ConditionStalled)
+		stalled := f.keyspaceCondition("contested", v1alpha1.ConditionStalled)
 		Eventually(func() string {
-			change(ctx, f.secret("contested-keyspace"), func(s *corev1.Secret) { s.Data["endpoint"] = []byte("mine") })
+			patchObject(ctx, f.secret("contested-keyspace"), func(s *corev1.Secret) { s.Data["endpoint"] = []byte("mine") })
 			return stalled()
-		}).WithTimeout(patience).Should(HavePrefix("True SecretContested: Another client keeps reverting the operator's changes to Secret contested-keyspace"))
-		written := slices.DeleteFunc(f.events.actions(), func(e string) bool {
+		}).WithTimeout(waitTimeout).Should(HavePrefix("True SecretContested: Another client keeps reverting the operator's changes to Secret contested-keyspace"))
+		written := slices.DeleteFunc(f.events.all(), func(e string) bool {
 			return !strings.HasPrefix(e, "Normal WriteSecret SecretDiffers: Writing the keyspace's endpoint and credentials to Secret contested-keyspace")
 		})
 		Expect(written).To(HaveLen(5))
@@ -181,75 +181,75 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 	It("leaves an unmanaged Secret unchanged", func(ctx SpecContext) {
 		foreign := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "taken-keyspace"}, StringData: map[string]string{"endpoint": "mine"}}
 		Expect(kube.Create(ctx, foreign)).To(Succeed())
-		f.order("taken")
-		Eventually(f.says("taken", v1alpha1.ConditionStalled)).WithTimeout(patience).Should(HavePrefix("True SecretTaken: Secret taken-keyspace already exists and does not belong to this object"))
+		f.createKeyspace("taken")
+		Eventually(f.keyspaceCondition("taken", v1alpha1.ConditionStalled)).WithTimeout(waitTimeout).Should(HavePrefix("True SecretTaken: Secret taken-keyspace already exists and does not belong to this object"))
 		Expect(f.secret("taken-keyspace").Data).To(Equal(map[string][]byte{"endpoint": []byte("mine")}))
-		_, err := f.kept("taken")
-		Expect(err).To(MatchError(member.ErrNoKeyspace))
+		_, err := f.serverKeyspace("taken")
+		Expect(err).To(MatchError(member.ErrKeyspaceNotFound))
 		Expect(kube.Delete(ctx, foreign)).To(Succeed())
 		f.awaitKeyspace("taken")
 	})
 
 	It("retains its data for a recreated object, or deletes it, according to the policy", func(ctx SpecContext) {
-		f.order("again")
+		f.createKeyspace("again")
 		f.awaitKeyspace("again")
 		first := f.secret("again-keyspace")
 		_, err := f.connectTo(first, first).Put(ctx, "greeting", "hello")
 		Expect(err).NotTo(HaveOccurred())
 		found := ContainElement(HavePrefix("Warning Continue DataFound: Adopted the existing keyspace " + resources.KeyspaceName(f.namespace, "again") + " and its data"))
-		Expect(f.events.actions()).NotTo(found)
-		f.remove(ctx, "again")
+		Expect(f.events.all()).NotTo(found)
+		f.deleteKeyspace(ctx, "again")
 		Eventually(func() bool {
 			return apierrors.IsNotFound(kube.Get(ctx, client.ObjectKeyFromObject(first), &corev1.Secret{}))
-		}).WithTimeout(patience).Should(BeTrue(), "the Secret was not deleted")
+		}).WithTimeout(waitTimeout).Should(BeTrue(), "the Secret was not deleted")
 
-		f.order("again", deletesData)
+		f.createKeyspace("again", withDataDeletion)
 		f.awaitKeyspace("again")
-		Expect(f.events.actions()).To(found)
+		Expect(f.events.all()).To(found)
 		second := f.secret("again-keyspace")
 		kept, err := f.connectTo(second, second).Get(ctx, "greeting")
 		Expect(err).NotTo(HaveOccurred())
 		Expect(kept.Count).To(BeEquivalentTo(1))
-		Expect(f.opens(first, first)()).NotTo(Succeed(), "the deleted object's Secret still grants access")
-		f.remove(ctx, "again")
-		_, err = f.kept("again")
-		Expect(err).To(MatchError(member.ErrNoKeyspace))
+		Expect(f.tryAccess(first, first)()).NotTo(Succeed(), "the deleted object's Secret still grants access")
+		f.deleteKeyspace(ctx, "again")
+		_, err = f.serverKeyspace("again")
+		Expect(err).To(MatchError(member.ErrKeyspaceNotFound))
 	})
 
 	It("is recreated with a warning if the cluster has lost it", func(ctx SpecContext) {
-		f.order("lost")
+		f.createKeyspace("lost")
 		f.awaitKeyspace("lost")
-		r := f.keeper(kube, kube)
+		r := f.keyspaceReconciler(kube, kube)
 		found, err := r.Connect(ctx, f.cluster())
 		Expect(err).NotTo(HaveOccurred())
 		name := resources.KeyspaceName(f.namespace, "lost")
 		Expect(r.Members(found.Credentials).DeleteKeyspace(ctx, found.Endpoints, name)).To(Succeed())
 
 		By("not reusing the name while the keyspace is soft-deleted")
-		Eventually(f.says("lost", v1alpha1.ConditionStalled)).WithTimeout(patience).Should(HavePrefix("True KeyspaceDeleted: "))
-		Expect(membertest.EndDeleted(ctx, found.Endpoints, found.Credentials.TLS)).To(Succeed())
-		Eventually(f.events.actions).WithTimeout(patience).Should(ContainElement(
+		Eventually(f.keyspaceCondition("lost", v1alpha1.ConditionStalled)).WithTimeout(waitTimeout).Should(HavePrefix("True KeyspaceDeleted: "))
+		Expect(membertest.PurgeDeleted(ctx, found.Endpoints, found.Credentials.TLS)).To(Succeed())
+		Eventually(f.events.all).WithTimeout(waitTimeout).Should(ContainElement(
 			"Warning CreateKeyspace KeyspaceMissing: Keyspace " + name + " has disappeared from the cluster; recreating it empty"))
 		s := f.secret("lost-keyspace")
-		Eventually(f.opens(s, s)).WithTimeout(patience).Should(Succeed())
+		Eventually(f.tryAccess(s, s)).WithTimeout(waitTimeout).Should(Succeed())
 	})
 
 	It("waits for its cluster, and reports why", func(ctx SpecContext) {
-		f.order("early", func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.ClusterRef.Name = "later" })
-		stalled := f.says("early", v1alpha1.ConditionStalled)
-		Eventually(stalled).WithTimeout(patience).Should(HavePrefix("True ClusterMissing: MetaStoreCluster " + f.namespace + "/later does not exist"))
+		f.createKeyspace("early", func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.ClusterRef.Name = "later" })
+		stalled := f.keyspaceCondition("early", v1alpha1.ConditionStalled)
+		Eventually(stalled).WithTimeout(waitTimeout).Should(HavePrefix("True ClusterMissing: MetaStoreCluster " + f.namespace + "/later does not exist"))
 		later := &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "later"}}
 		later.Spec = v1alpha1.MetaStoreClusterSpec{Replicas: 1, Hibernated: true, Storage: f.cluster().Spec.Storage}
 		Expect(kube.Create(ctx, later)).To(Succeed())
-		Eventually(stalled).WithTimeout(patience).Should(HavePrefix("True KeyspacesDisabled: "))
-		change(ctx, later, withKeyspaces)
-		Eventually(f.says("early", v1alpha1.ConditionReconciling)).WithTimeout(patience).Should(HavePrefix("True ClusterUnavailable: "))
+		Eventually(stalled).WithTimeout(waitTimeout).Should(HavePrefix("True KeyspacesDisabled: "))
+		patchObject(ctx, later, withKeyspaces)
+		Eventually(f.keyspaceCondition("early", v1alpha1.ConditionReconciling)).WithTimeout(waitTimeout).Should(HavePrefix("True ClusterUnavailable: "))
 
 		By("removing the finalizer once the cluster is gone")
-		change(ctx, f.keyspace("early"), deletesData)
-		Eventually(func() []string { return f.keyspace("early").Finalizers }).WithTimeout(patience).Should(ContainElement(v1alpha1.FinalizerKeyspace))
+		patchObject(ctx, f.keyspace("early"), withDataDeletion)
+		Eventually(func() []string { return f.keyspace("early").Finalizers }).WithTimeout(waitTimeout).Should(ContainElement(v1alpha1.FinalizerKeyspace))
 		Expect(kube.Delete(ctx, f.keyspace("early"))).To(Succeed())
-		Eventually(f.says("early", v1alpha1.ConditionReady)).WithTimeout(patience).Should(HaveSuffix("to delete this object and keep the data, set spec.deletionPolicy to Retain"))
+		Eventually(f.keyspaceCondition("early", v1alpha1.ConditionReady)).WithTimeout(waitTimeout).Should(HaveSuffix("to delete this object and keep the data, set spec.deletionPolicy to Retain"))
 		Expect(kube.Delete(ctx, later)).To(Succeed())
 		f.awaitGone(ctx, "early")
 	})
@@ -264,7 +264,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		Expect(kube.Create(ctx, k)).To(Succeed())
 		var calls []string
 		ready := func() string {
-			if call := f.passOnce(ctx, k); call != "" && call != "status blue" {
+			if call := f.reconcileKeyspaceAndCrash(ctx, k); call != "" && call != "status blue" {
 				calls = append(calls, call)
 			}
 			Expect(kube.Get(ctx, client.ObjectKeyFromObject(k), k)).To(Succeed())
@@ -275,64 +275,64 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 			c.Spec.Keyspaces.AllowedNamespaces = &v1alpha1.AllowedNamespaces{From: v1alpha1.NamespacesSelector, Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"tenant": "yes"}}}
 		})
 		Expect(ready()).To(HavePrefix("False NamespaceNotAllowed: "))
-		change(ctx, n, func(n *corev1.Namespace) { n.Labels["tenant"] = "yes" })
-		Eventually(ready).WithTimeout(patience).Should(HavePrefix("True"))
+		patchObject(ctx, n, func(n *corev1.Namespace) { n.Labels["tenant"] = "yes" })
+		Eventually(ready).WithTimeout(waitTimeout).Should(HavePrefix("True"))
 		s := &corev1.Secret{}
 		Expect(kube.Get(ctx, client.ObjectKey{Namespace: n.Name, Name: "blue-keyspace"}, s)).To(Succeed())
-		Expect(f.opens(s, s)()).To(Succeed())
+		Expect(f.tryAccess(s, s)()).To(Succeed())
 
 		Expect(calls).To(Equal([]string{"create blue-keyspace", "make keyspace"}))
 		By("writing nothing when nothing changes")
-		Expect(f.passOnce(ctx, k)).To(BeEmpty())
+		Expect(f.reconcileKeyspaceAndCrash(ctx, k)).To(BeEmpty())
 		By("deleting it with its data")
-		change(ctx, k, deletesData)
-		Expect(f.passOnce(ctx, k)).To(Equal("patch blue"), "the finalizer")
+		patchObject(ctx, k, withDataDeletion)
+		Expect(f.reconcileKeyspaceAndCrash(ctx, k)).To(Equal("patch blue"), "the finalizer")
 		Expect(kube.Delete(ctx, k)).To(Succeed())
 		calls = nil
 		Eventually(func() bool {
-			calls = append(calls, f.passOnce(ctx, k))
+			calls = append(calls, f.reconcileKeyspaceAndCrash(ctx, k))
 			return apierrors.IsNotFound(kube.Get(ctx, client.ObjectKeyFromObject(k), k))
-		}).WithTimeout(patience).Should(BeTrue())
+		}).WithTimeout(waitTimeout).Should(BeTrue())
 		Expect(calls).To(Equal([]string{"delete keyspace", "patch blue"}))
 	})
 })
 
 var _ = Describe("A keyspace that is written to", func() {
 	It("reports its revision periodically", func(ctx SpecContext) {
-		f := newStores(ctx, closed)
-		f.order("busy")
+		f := newKeyspaceFixture(ctx, withMutualTLS)
+		f.createKeyspace("busy")
 		f.awaitKeyspace("busy")
 		k, s := f.keyspace("busy"), f.secret("busy-keyspace")
 		put := func() {
 			_, err := f.connectTo(s, s).Put(ctx, "greeting", "hello")
 			Expect(err).NotTo(HaveOccurred())
 		}
-		f.stopThat() // during a put, a reconcile could see the new size with the old revision
-		r := f.keeper(kube, kube)
-		pass := func() int64 {
+		f.stopKeyspaceController() // during a put, a reconcile could see the new size with the old revision
+		r := f.keyspaceReconciler(kube, kube)
+		reconcileOnce := func() int64 {
 			_, err := r.Reconcile(ctx, ctrl.Request{NamespacedName: client.ObjectKeyFromObject(k)})
 			Expect(err).NotTo(HaveOccurred())
 			return f.keyspace("busy").Status.Revision
 		}
 		put()
-		Expect(pass()).To(BeEquivalentTo(2), "with the first size")
+		Expect(reconcileOnce()).To(BeEquivalentTo(2), "with the first size")
 		put()
-		Expect(pass()).To(BeEquivalentTo(2), "reported a moment ago")
+		Expect(reconcileOnce()).To(BeEquivalentTo(2), "reported a moment ago")
 		r.Now = func() time.Time { return time.Now().Add(5 * time.Minute) }
-		Expect(pass()).To(BeEquivalentTo(3))
+		Expect(reconcileOnce()).To(BeEquivalentTo(3))
 	})
 })
 
-// remove deletes a MetaStoreKeyspace and waits until it is gone.
-func (f *stores) remove(ctx context.Context, name string) {
+// deleteKeyspace deletes a MetaStoreKeyspace and waits until it is gone.
+func (f *keyspaceFixture) deleteKeyspace(ctx context.Context, name string) {
 	GinkgoHelper()
 	Expect(kube.Delete(ctx, f.keyspace(name))).To(Succeed())
 	f.awaitGone(ctx, name)
 }
 
-func (f *stores) awaitGone(ctx context.Context, name string) {
+func (f *keyspaceFixture) awaitGone(ctx context.Context, name string) {
 	GinkgoHelper()
 	Eventually(func() bool {
 		return apierrors.IsNotFound(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: name}, &v1alpha1.MetaStoreKeyspace{}))
-	}).WithTimeout(patience).Should(BeTrue())
+	}).WithTimeout(waitTimeout).Should(BeTrue())
 }

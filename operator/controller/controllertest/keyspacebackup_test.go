@@ -17,7 +17,7 @@ import (
 
 // createReadyKeyspace creates a MetaStoreKeyspace with a Ready status, and its Secret. The cluster that it
 // references in another namespace does not exist.
-func (f *backups) rents(name string, change ...func(*v1alpha1.MetaStoreKeyspace)) *v1alpha1.MetaStoreKeyspace {
+func (f *backupFixture) createReadyKeyspace(name string, change ...func(*v1alpha1.MetaStoreKeyspace)) *v1alpha1.MetaStoreKeyspace {
 	GinkgoHelper()
 	k := &v1alpha1.MetaStoreKeyspace{
 		ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: name},
@@ -31,7 +31,7 @@ func (f *backups) rents(name string, change ...func(*v1alpha1.MetaStoreKeyspace)
 		ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: name + "-keyspace", OwnerReferences: ownedByKeyspace(k)},
 		StringData: map[string]string{"endpoint": "https://" + name + ".test:2379", "ca.crt": "a", "tls.crt": "b", "tls.key": "c"},
 	})).To(Succeed())
-	f.reports(k, metav1.ConditionTrue, "Serving")
+	f.setKeyspaceReady(k, metav1.ConditionTrue, "Serving")
 	return k
 }
 
@@ -40,7 +40,7 @@ func ownedByKeyspace(k *v1alpha1.MetaStoreKeyspace) []metav1.OwnerReference {
 }
 
 // setKeyspaceReady sets the Ready condition of a MetaStoreKeyspace.
-func (f *backups) reports(k *v1alpha1.MetaStoreKeyspace, status metav1.ConditionStatus, reason string) {
+func (f *backupFixture) setKeyspaceReady(k *v1alpha1.MetaStoreKeyspace, status metav1.ConditionStatus, reason string) {
 	GinkgoHelper()
 	k.Status.Keyspace, k.Status.SecretName = k.Name, k.Name+"-keyspace"
 	meta.SetStatusCondition(&k.Status.Conditions, metav1.Condition{Type: v1alpha1.ConditionReady, Status: status, Reason: reason, Message: "it says so"})
@@ -48,80 +48,80 @@ func (f *backups) reports(k *v1alpha1.MetaStoreKeyspace, status metav1.Condition
 }
 
 // forKeyspace restricts a backup to one keyspace.
-func ofKeyspace(name string) func(*v1alpha1.MetaStoreBackupSpec) {
+func forKeyspace(name string) func(*v1alpha1.MetaStoreBackupSpec) {
 	return func(s *v1alpha1.MetaStoreBackupSpec) {
 		s.ClusterRef, s.KeyspaceRef = v1alpha1.ClusterRef{}, &v1alpha1.KeyspaceRef{Name: name}
 	}
 }
 
 var _ = Describe("A backup of a keyspace", func() {
-	It("needs only the Secret of the keyspace", mainPath, func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.rents("blue")
+	It("needs only the Secret of the keyspace", happyPath, func(ctx SpecContext) {
+		f := newBackupFixture(ctx)
+		f.createReadyKeyspace("blue")
 		f.start()
-		f.take("a", ofKeyspace("blue"))
-		b := f.untilEnd("a", backup.Complete)
+		f.createBackup("a", forKeyspace("blue"))
+		b := f.awaitOutcome("a", backup.Complete)
 		Expect(b.Status.Location).To(Equal(fmt.Sprintf("pvc://backups/%s/blue/a/%.8s", f.namespace, b.UID)))
 		Expect(f.store.args[0]).To(ContainElements("--endpoints=https://blue.test:2379",
 			"--cacert=/etc/metastore/members/ca.crt", "--cert=/etc/metastore/members/tls.crt", "--key=/etc/metastore/members/tls.key"))
 	})
 
 	It("and a restore do not use the Secret of another keyspace", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.rents("green")
-		blue := f.rents("blue")
+		f := newBackupFixture(ctx)
+		f.createReadyKeyspace("green")
+		blue := f.createReadyKeyspace("blue")
 		blue.Status.SecretName = "green-keyspace"
 		blue.Status.Conditions[0].ObservedGeneration = blue.Generation
 		Expect(kube.Status().Update(ctx, blue)).To(Succeed())
 		f.start()
-		f.take("a", ofKeyspace("blue"))
-		f.untilWaiting("a", "KeyspaceNotReady")
+		f.createBackup("a", forKeyspace("blue"))
+		f.awaitBackupWaiting("a", "KeyspaceNotReady")
 
 		f.startOperator()
-		f.volumeOf("backups")
-		(&stores{fixture: f.fixture}).restoreOf("blue", "back", confirmed)
+		f.createBackupPVC("backups")
+		(&keyspaceFixture{fixture: f.fixture}).createKeyspaceRestore("blue", "back", confirmed)
 		Eventually(func() string {
 			r := &v1alpha1.MetaStoreRestore{}
 			Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "back"}, r)).To(Succeed())
 			return conditionOf(r.Status.Conditions, v1alpha1.ConditionReady)
-		}).WithTimeout(patience).Should(ContainSubstring("Secret green-keyspace does not belong to it"))
+		}).WithTimeout(waitTimeout).Should(ContainSubstring("Secret green-keyspace does not belong to it"))
 	})
 
 	It("keeps its artifact if the only other backups are of a cluster with the same name", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves()
-		f.keep()
-		f.rents(f.name)
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster()
+		f.addCompleteBackup()
+		f.createReadyKeyspace(f.name)
 		f.start()
-		last := f.take("last", deleted, ofKeyspace(f.name))
-		artifact := f.untilEnd("last", backup.Complete).Status.Artifact
+		last := f.createBackup("last", withArtifactDeletion, forKeyspace(f.name))
+		artifact := f.awaitOutcome("last", backup.Complete).Status.Artifact
 		Expect(kube.Delete(ctx, last)).To(Succeed())
-		f.untilGone("last")
+		f.awaitBackupGone("last")
 		Expect(f.store.has(artifact)).To(BeTrue())
 
 		By("deleting the artifact once the keyspace has another backup")
-		f.take("other", ofKeyspace(f.name))
-		f.untilEnd("other", backup.Complete)
-		next := f.take("next", deleted, ofKeyspace(f.name))
-		artifact = f.untilEnd("next", backup.Complete).Status.Artifact
+		f.createBackup("other", forKeyspace(f.name))
+		f.awaitOutcome("other", backup.Complete)
+		next := f.createBackup("next", withArtifactDeletion, forKeyspace(f.name))
+		artifact = f.awaitOutcome("next", backup.Complete).Status.Artifact
 		Expect(kube.Delete(ctx, next)).To(Succeed())
-		f.untilGone("next")
+		f.awaitBackupGone("next")
 		Expect(f.store.has(artifact)).To(BeFalse())
 	})
 
 	It("is created by a schedule whose retention ignores other backups", func(ctx SpecContext) {
-		f := newScheduled(ctx)
-		f.rents(f.name)
-		f.make(keepTwo, func(s *v1alpha1.MetaStoreBackupSchedule) { ofKeyspace(f.name)(&s.Spec.Template.Spec) })
-		ofCluster := f.take("of-the-cluster")
-		change(ctx, ofCluster, func(b *v1alpha1.MetaStoreBackup) { b.Labels = map[string]string{v1alpha1.LabelSchedule: "hourly"} })
-		f.untilEnd("of-the-cluster", backup.Complete)
+		f := newScheduleFixture(ctx)
+		f.createReadyKeyspace(f.name)
+		f.createSchedule(keepTwo, func(s *v1alpha1.MetaStoreBackupSchedule) { forKeyspace(f.name)(&s.Spec.Template.Spec) })
+		clusterBackup := f.createBackup("of-the-cluster")
+		patchObject(ctx, clusterBackup, func(b *v1alpha1.MetaStoreBackup) { b.Labels = map[string]string{v1alpha1.LabelSchedule: "hourly"} })
+		f.awaitOutcome("of-the-cluster", backup.Complete)
 		for range 3 {
 			f.now = f.now.Add(time.Hour)
 			f.settle()
 		}
-		Expect(f.hours()).To(Equal([]string{"02", "03", "of-the-cluster"}))
-		for _, b := range f.list() {
+		Expect(f.backupHours()).To(Equal([]string{"02", "03", "of-the-cluster"}))
+		for _, b := range f.listBackups() {
 			Expect(b.Spec.KeyspaceRef == nil).To(Equal(b.Name == "of-the-cluster"))
 		}
 		Expect(meta.IsStatusConditionTrue(f.schedule().Status.Conditions, v1alpha1.ConditionBackupCurrent)).To(BeTrue())

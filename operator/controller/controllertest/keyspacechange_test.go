@@ -19,22 +19,22 @@ import (
 
 var _ = Describe("A keyspace whose cluster changes", func() {
 	It("is updated immediately", func(ctx SpecContext) {
-		f := &stores{fixture: newFixture(ctx), address: freeport.On("127.0.0.1")}
-		f.writeSecret("mine", authority(), append(f.memberNames(), "localhost", "*."+f.domain())...)
-		f.startStores(withTLS(v1alpha1.TLSPermissive, v1alpha1.TLSRequired, mine), func(c *v1alpha1.MetaStoreCluster) {
-			c.Spec.TLS.Client.ClientCertificates, c.Spec.TLS.Client.OperatorSecretRef = v1alpha1.ClientCertificatesRequired, mine.SecretRef
+		f := &keyspaceFixture{fixture: newFixture(ctx), address: freeport.On("127.0.0.1")}
+		f.writeTLSSecret("mine", newUserCA(), append(f.memberDNSNames(), "localhost", "*."+f.domain())...)
+		f.startCluster(withTLS(v1alpha1.TLSPermissive, v1alpha1.TLSRequired, userSecretSource), func(c *v1alpha1.MetaStoreCluster) {
+			c.Spec.TLS.Client.ClientCertificates, c.Spec.TLS.Client.OperatorSecretRef = v1alpha1.ClientCertificatesRequired, userSecretSource.SecretRef
 		})
-		f.startThat(func(r *controller.KeyspaceReconciler) { r.Pace.Busy, r.Pace.Steady = time.Hour, time.Hour })
-		f.order("blue")
+		f.startKeyspaceController(func(r *controller.KeyspaceReconciler) { r.Requeue.Waiting, r.Requeue.Idle = time.Hour, time.Hour })
+		f.createKeyspace("blue")
 		f.awaitKeyspace("blue")
 
 		By("trusting a new CA before members present its certificates")
-		next := authority()
-		change(ctx, f.secret("mine"), func(s *corev1.Secret) { s.Data["ca.crt"] = append(s.Data["ca.crt"], next.Cert...) })
-		Eventually(func() string { return string(f.secret("blue-keyspace").Data["ca.crt"]) }).WithTimeout(patience).Should(ContainSubstring(string(next.Cert)))
+		next := newUserCA()
+		patchObject(ctx, f.secret("mine"), func(s *corev1.Secret) { s.Data["ca.crt"] = append(s.Data["ca.crt"], next.Cert...) })
+		Eventually(func() string { return string(f.secret("blue-keyspace").Data["ca.crt"]) }).WithTimeout(waitTimeout).Should(ContainSubstring(string(next.Cert)))
 
 		By("requiring client certificates once the members require TLS")
-		members, endpoints := f.asOperator()
+		members, endpoints := f.operatorClient()
 		name := resources.KeyspaceName(f.namespace, "blue")
 		closed, err := members.Keyspace(ctx, endpoints, name)
 		Expect(err).NotTo(HaveOccurred())
@@ -46,17 +46,17 @@ var _ = Describe("A keyspace whose cluster changes", func() {
 			k, err := members.Keyspace(ctx, endpoints, name)
 			Expect(err).NotTo(HaveOccurred())
 			return k.Settings.ClientCA
-		}).WithTimeout(patience).ShouldNot(BeEmpty())
+		}).WithTimeout(waitTimeout).ShouldNot(BeEmpty())
 	})
 })
 
 var _ = Describe("A MetaStoreKeyspace that its cluster never served", func() {
 	It("deletes no data, and learns nothing about the cluster", func(ctx SpecContext) {
-		f := &stores{fixture: newFixture(ctx), address: freeport.On("127.0.0.1")}
-		f.startStores(closed)
+		f := &keyspaceFixture{fixture: newFixture(ctx), address: freeport.On("127.0.0.1")}
+		f.startCluster(withMutualTLS)
 		n := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "t-"}}
 		Expect(kube.Create(ctx, n)).To(Succeed())
-		members, endpoints := f.asOperator()
+		members, endpoints := f.operatorClient()
 		name := resources.KeyspaceName(n.Name, "blue")
 		Expect(members.CreateKeyspace(ctx, endpoints, name, member.KeyspaceSettings{})).To(Succeed())
 
@@ -64,17 +64,17 @@ var _ = Describe("A MetaStoreKeyspace that its cluster never served", func() {
 			ObjectMeta: metav1.ObjectMeta{Namespace: n.Name, Name: "blue"},
 			Spec:       v1alpha1.MetaStoreKeyspaceSpec{ClusterRef: v1alpha1.KeyspaceClusterRef{Namespace: f.namespace, Name: f.name}},
 		}
-		deletesData(k)
+		withDataDeletion(k)
 		Expect(kube.Create(ctx, k)).To(Succeed())
-		Expect(f.passOnce(ctx, k)).To(Equal("status blue"))
-		Expect(f.passOnce(ctx, k)).To(BeEmpty())
+		Expect(f.reconcileKeyspaceAndCrash(ctx, k)).To(Equal("status blue"))
+		Expect(f.reconcileKeyspaceAndCrash(ctx, k)).To(BeEmpty())
 		Expect(kube.Get(ctx, client.ObjectKeyFromObject(k), k)).To(Succeed())
 		Expect(k.Finalizers).To(BeEmpty())
 
 		By("keeping the data even if the object has the finalizer")
-		change(ctx, k, func(k *v1alpha1.MetaStoreKeyspace) { k.Finalizers = []string{v1alpha1.FinalizerKeyspace} })
+		patchObject(ctx, k, func(k *v1alpha1.MetaStoreKeyspace) { k.Finalizers = []string{v1alpha1.FinalizerKeyspace} })
 		Expect(kube.Delete(ctx, k)).To(Succeed())
-		Expect(f.passOnce(ctx, k)).To(Equal("patch blue"))
+		Expect(f.reconcileKeyspaceAndCrash(ctx, k)).To(Equal("patch blue"))
 		Expect(apierrors.IsNotFound(kube.Get(ctx, client.ObjectKeyFromObject(k), k))).To(BeTrue())
 		_, err := members.Keyspace(ctx, endpoints, name)
 		Expect(err).NotTo(HaveOccurred())

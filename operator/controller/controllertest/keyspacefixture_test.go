@@ -32,41 +32,41 @@ import (
 )
 
 // rpcTimeout is how long an RPC to the member may take on a busy machine.
-const callTime = patience / 3
+const rpcTimeout = waitTimeout / 3
 
 // keyspaceFixture is a cluster with keyspaces. Its Kubernetes objects are the same as in other specs, but a
 // real member on a local address hosts the keyspaces.
-type stores struct {
+type keyspaceFixture struct {
 	*fixture
 	// address is the member's client address.
 	address string
 	// stopKeyspaceController stops the controller that startKeyspaceController started.
-	stopThat func()
+	stopKeyspaceController func()
 }
 
 // newKeyspaceFixture creates the cluster, and starts its member and the operator.
-func newStores(ctx context.Context, change ...func(*v1alpha1.MetaStoreCluster)) *stores {
+func newKeyspaceFixture(ctx context.Context, change ...func(*v1alpha1.MetaStoreCluster)) *keyspaceFixture {
 	GinkgoHelper()
-	f := &stores{fixture: newFixture(ctx), address: freeport.On("127.0.0.1")}
-	f.startStores(change...)
-	f.startThat()
+	f := &keyspaceFixture{fixture: newFixture(ctx), address: freeport.On("127.0.0.1")}
+	f.startCluster(change...)
+	f.startKeyspaceController()
 	return f
 }
 
 // startCluster creates the cluster, and starts its member and the operator, except for the keyspace
 // controller.
-func (f *stores) startStores(change ...func(*v1alpha1.MetaStoreCluster)) {
+func (f *keyspaceFixture) startCluster(change ...func(*v1alpha1.MetaStoreCluster)) {
 	GinkgoHelper()
 	f.realMember = f.address
 	f.startOperator()
 	f.create(1, append(change, withKeyspaces)...)
 	f.awaitReady()
-	Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("True"))
+	Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(HavePrefix("True"))
 	f.startMember()
 }
 
 // startMember starts the server with the members' certificates, if there are any, and waits until it serves.
-func (f *stores) startMember() {
+func (f *keyspaceFixture) startMember() {
 	GinkgoHelper()
 	dir, peer, scheme := GinkgoT().TempDir(), freeport.On("127.0.0.1"), "http"
 	args := []string{"--name=x-0", "--data-dir=" + filepath.Join(dir, "data"), "--storage-engine=memory", "--keyspace-domain=" + f.domain(),
@@ -90,26 +90,26 @@ func (f *stores) startMember() {
 		_ = cmd.Process.Kill() // the process may have exited already, which a spec has then noticed
 		<-ended
 	})
-	Eventually(func() error { _, err := f.kept("none"); return err }).WithTimeout(patience).Should(MatchError(member.ErrNoKeyspace))
+	Eventually(func() error { _, err := f.serverKeyspace("none"); return err }).WithTimeout(waitTimeout).Should(MatchError(member.ErrKeyspaceNotFound))
 }
 
-func (f *stores) domain() string { return "x-keyspaces." + f.namespace + ".svc" }
+func (f *keyspaceFixture) domain() string { return "x-keyspaces." + f.namespace + ".svc" }
 
 // keyspaceReconciler returns a new keyspace reconciler. It connects to the cluster as in production, except
 // that the member is local.
-func (f *stores) keeper(c client.Client, live client.Reader) *controller.KeyspaceReconciler {
+func (f *keyspaceFixture) keyspaceReconciler(c client.Client, live client.Reader) *controller.KeyspaceReconciler {
 	r := f.reconciler(c, live, f.fake)
-	pace := r.Pace
+	pace := r.Requeue
 	return &controller.KeyspaceReconciler{
-		Client: c, Live: live, Events: f.events, Namespace: f.namespace, Pace: pace, Now: time.Now,
-		Certificates: pki.Lifetimes{Authority: 1000 * time.Hour, Certificate: 90 * time.Hour},
+		Client: c, Live: live, Events: f.events, Namespace: f.namespace, Requeue: pace, Now: time.Now,
+		Certificates: pki.Lifetimes{CA: 1000 * time.Hour, Certificate: 90 * time.Hour},
 		Connect:      f.connector(c, live),
 		Members:      func(c member.Credentials) member.Keyspaces { return realMembers(c) },
 	}
 }
 
-func realMembers(c member.Credentials) *member.Etcd {
-	return member.NewEtcd(member.Options{LookTimeout: callTime, ChangeTimeout: callTime}).With(c)
+func realMembers(c member.Credentials) *member.EtcdClient {
+	return member.NewEtcdClient(member.Options{ObserveTimeout: rpcTimeout, ChangeTimeout: rpcTimeout}).WithCredentials(c)
 }
 
 // connector finds the cluster's members as the operator does, but redirects to the real member, if any.
@@ -127,19 +127,19 @@ func (f *fixture) connector(c client.Client, live client.Reader) func(context.Co
 }
 
 // startKeyspaceController runs the keyspace controller with the operator's RBAC permissions.
-func (f *stores) startThat(change ...func(*controller.KeyspaceReconciler)) {
+func (f *keyspaceFixture) startKeyspaceController(change ...func(*controller.KeyspaceReconciler)) {
 	GinkgoHelper()
-	mgr := newManager(shipped, f.namespace)
-	r := f.keeper(mgr.GetClient(), mgr.GetAPIReader())
+	mgr := newManager(operatorConfig, f.namespace)
+	r := f.keyspaceReconciler(mgr.GetClient(), mgr.GetAPIReader())
 	for _, fn := range change {
 		fn(r)
 	}
 	Expect(r.SetupWithManager(mgr)).To(Succeed())
-	f.stopThat = startManager(mgr)
+	f.stopKeyspaceController = startManager(mgr)
 }
 
 // createKeyspace creates a MetaStoreKeyspace.
-func (f *stores) order(name string, change ...func(*v1alpha1.MetaStoreKeyspace)) {
+func (f *keyspaceFixture) createKeyspace(name string, change ...func(*v1alpha1.MetaStoreKeyspace)) {
 	GinkgoHelper()
 	k := &v1alpha1.MetaStoreKeyspace{
 		ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: name},
@@ -151,7 +151,7 @@ func (f *stores) order(name string, change ...func(*v1alpha1.MetaStoreKeyspace))
 	Expect(kube.Create(f.ctx, k)).To(Succeed())
 }
 
-func (f *stores) keyspace(name string) *v1alpha1.MetaStoreKeyspace {
+func (f *keyspaceFixture) keyspace(name string) *v1alpha1.MetaStoreKeyspace {
 	GinkgoHelper()
 	k := &v1alpha1.MetaStoreKeyspace{}
 	Expect(kube.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: name}, k)).To(Succeed())
@@ -160,7 +160,7 @@ func (f *stores) keyspace(name string) *v1alpha1.MetaStoreKeyspace {
 
 // keyspaceCondition returns a function that polls a condition of a MetaStoreKeyspace. The function returns ""
 // while the status is stale.
-func (f *stores) says(name, conditionType string) func() string {
+func (f *keyspaceFixture) keyspaceCondition(name, conditionType string) func() string {
 	return func() string {
 		GinkgoHelper()
 		k := f.keyspace(name)
@@ -179,14 +179,14 @@ func conditionOf(all []metav1.Condition, conditionType string) string {
 	return fmt.Sprintf("%s %s: %s", c.Status, c.Reason, c.Message)
 }
 
-func (f *stores) awaitKeyspace(name string) {
+func (f *keyspaceFixture) awaitKeyspace(name string) {
 	GinkgoHelper()
-	Eventually(f.says(name, v1alpha1.ConditionReady)).WithTimeout(patience).Should(HavePrefix("True"), func() string { return strings.Join(f.events.actions(), "\n") })
+	Eventually(f.keyspaceCondition(name, v1alpha1.ConditionReady)).WithTimeout(waitTimeout).Should(HavePrefix("True"), func() string { return strings.Join(f.events.all(), "\n") })
 }
 
 // connectTo returns a client for the keyspace of Secret s that presents the client certificate in
 // certificate. The suite has no DNS for keyspace names, so the client always dials the member directly.
-func (f *stores) connectTo(s, certificate *corev1.Secret) *clientv3.Client {
+func (f *keyspaceFixture) connectTo(s, certificate *corev1.Secret) *clientv3.Client {
 	GinkgoHelper()
 	config := clientv3.Config{
 		Endpoints: []string{string(s.Data["endpoint"])}, Logger: zap.NewNop(), DialTimeout: 20 * time.Second,
@@ -208,7 +208,7 @@ func (f *stores) connectTo(s, certificate *corev1.Secret) *clientv3.Client {
 
 // tryAccess returns a function that reads from the keyspace of Secret s with the client certificate in
 // certificate.
-func (f *stores) opens(s, certificate *corev1.Secret) func() error {
+func (f *keyspaceFixture) tryAccess(s, certificate *corev1.Secret) func() error {
 	return func() error {
 		c := f.connectTo(s, certificate)
 		defer c.Close()
@@ -220,16 +220,16 @@ func (f *stores) opens(s, certificate *corev1.Secret) func() error {
 }
 
 // serverKeyspace returns the member's view of a MetaStoreKeyspace.
-func (f *stores) kept(name string) (member.Keyspace, error) {
+func (f *keyspaceFixture) serverKeyspace(name string) (member.Keyspace, error) {
 	GinkgoHelper()
-	members, endpoints := f.asOperator()
+	members, endpoints := f.operatorClient()
 	return members.Keyspace(f.ctx, endpoints, resources.KeyspaceName(f.namespace, name))
 }
 
 // operatorClient returns the client and the endpoints with which the operator manages keyspaces.
-func (f *stores) asOperator() (member.Keyspaces, []string) {
+func (f *keyspaceFixture) operatorClient() (member.Keyspaces, []string) {
 	GinkgoHelper()
-	r := f.keeper(kube, kube)
+	r := f.keyspaceReconciler(kube, kube)
 	found, err := r.Connect(f.ctx, f.fixture.cluster())
 	Expect(err).NotTo(HaveOccurred())
 	return r.Members(found.Credentials), found.Endpoints

@@ -13,8 +13,8 @@ import (
 
 var _ = Describe("A cluster's keyspace limits", func() {
 	It("cap what a tenant requests, also for existing keyspaces", func(ctx SpecContext) {
-		f := newStores(ctx)
-		f.order("blue", func(k *v1alpha1.MetaStoreKeyspace) {
+		f := newKeyspaceFixture(ctx)
+		f.createKeyspace("blue", func(k *v1alpha1.MetaStoreKeyspace) {
 			k.Spec.Quota, k.Spec.Watchers = ptr.To(resource.MustParse("5Gi")), ptr.To(int64(50))
 		})
 		f.awaitKeyspace("blue")
@@ -23,12 +23,12 @@ var _ = Describe("A cluster's keyspace limits", func() {
 		s := f.secret("blue-keyspace")
 		Expect(s.Data).To(HaveLen(1))
 		Expect(string(s.Data["endpoint"])).To(HavePrefix("http://"))
-		Expect(f.opens(s, s)()).To(Succeed())
-		Expect(f.says("blue", v1alpha1.ConditionIsolated)()).To(HavePrefix("False NoTLS: Anyone who can reach the members can use the keyspace"))
+		Expect(f.tryAccess(s, s)()).To(Succeed())
+		Expect(f.keyspaceCondition("blue", v1alpha1.ConditionIsolated)()).To(HavePrefix("False NoTLS: Anyone who can reach the members can use the keyspace"))
 
 		By("setting and removing limits")
 		settings := func() member.KeyspaceSettings {
-			k, err := f.kept("blue")
+			k, err := f.serverKeyspace("blue")
 			Expect(err).NotTo(HaveOccurred())
 			k.Settings.ClientCA = nil
 			return k.Settings
@@ -40,28 +40,28 @@ var _ = Describe("A cluster's keyspace limits", func() {
 				Quota: ptr.To(resource.MustParse("1Gi")), RequestsPerSecond: ptr.To(int64(500)), Watchers: ptr.To(int64(100)),
 			}
 		})
-		Eventually(settings).WithTimeout(patience).Should(Equal(member.KeyspaceSettings{QuotaBytes: 1 << 30, RequestsPerSecond: 500, Watchers: 50}))
-		Eventually(f.says("blue", v1alpha1.ConditionReady)).WithTimeout(patience).Should(HaveSuffix("; the cluster's limits cap it at quota 1Gi instead of 5Gi"))
+		Eventually(settings).WithTimeout(waitTimeout).Should(Equal(member.KeyspaceSettings{QuotaBytes: 1 << 30, RequestsPerSecond: 500, Watchers: 50}))
+		Eventually(f.keyspaceCondition("blue", v1alpha1.ConditionReady)).WithTimeout(waitTimeout).Should(HaveSuffix("; the cluster's limits cap it at quota 1Gi instead of 5Gi"))
 		Expect(f.keyspace("blue").Status.QuotaBytes).To(BeEquivalentTo(1 << 30))
 
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces.Limits = nil })
-		Eventually(settings).WithTimeout(patience).Should(Equal(member.KeyspaceSettings{QuotaBytes: 5 << 30, Watchers: 50}))
+		Eventually(settings).WithTimeout(waitTimeout).Should(Equal(member.KeyspaceSettings{QuotaBytes: 5 << 30, Watchers: 50}))
 	})
 
 	It("apply to a tenant that has taken over its Secret", func(ctx SpecContext) {
-		f := newStores(ctx, closed)
-		f.order("blue")
+		f := newKeyspaceFixture(ctx, withMutualTLS)
+		f.createKeyspace("blue")
 		f.awaitKeyspace("blue")
-		before, err := f.kept("blue")
+		before, err := f.serverKeyspace("blue")
 		Expect(err).NotTo(HaveOccurred())
-		change(ctx, f.secret("blue-keyspace"), func(s *corev1.Secret) { s.OwnerReferences, s.Labels = nil, nil }) // with its labels, it would be adopted
-		Eventually(f.says("blue", v1alpha1.ConditionStalled)).WithTimeout(patience).Should(HavePrefix("True SecretTaken"))
+		patchObject(ctx, f.secret("blue-keyspace"), func(s *corev1.Secret) { s.OwnerReferences, s.Labels = nil, nil }) // with its labels, it would be adopted
+		Eventually(f.keyspaceCondition("blue", v1alpha1.ConditionStalled)).WithTimeout(waitTimeout).Should(HavePrefix("True SecretTaken"))
 		Expect(f.keyspace("blue").Status.SecretName).To(BeEmpty())
 
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Keyspaces.Limits = &v1alpha1.KeyspaceLimits{Watchers: ptr.To(int64(100))}
 		})
-		Eventually(f.kept).WithArguments("blue").WithTimeout(patience).Should(
+		Eventually(f.serverKeyspace).WithArguments("blue").WithTimeout(waitTimeout).Should(
 			HaveField("Settings", member.KeyspaceSettings{Watchers: 100, ClientCA: before.Settings.ClientCA}))
 	})
 })

@@ -28,15 +28,15 @@ import (
 
 const (
 	// probeInterval is how often the kubelet checks a pod.
-	tick = 100 * time.Millisecond
+	probeInterval = 100 * time.Millisecond
 	// missingTag is the tag of images that cannot be pulled.
 	missingTag = ":missing"
 	// classResizeOnRestart is a storage class whose file systems are expanded only for a new pod.
-	growsUnused = "grows-unused"
+	classResizeOnRestart = "grows-unused"
 	// classResizeOffline is a storage class whose volumes are expanded only while no pod uses them.
-	growsAlone = "grows-alone"
+	classResizeOffline = "grows-alone"
 	// imageMissing is the exit status of a container that never started.
-	imageMissing membertest.Exit = -1
+	imageMissing membertest.ExitCode = -1
 )
 
 // kubelet fakes the scheduler, the provisioner and the kubelet for one namespace. It binds pods and PVCs,
@@ -58,7 +58,7 @@ type kubelet struct {
 	// held contains the member pods that the kubelet ignores, as if their node were down.
 	held map[types.UID]bool
 	// command is what Job pods run.
-	command command
+	command jobCommand
 }
 
 // fake returns the fake members of a cluster, creating them on first use. Like data on volumes, they outlive
@@ -82,7 +82,7 @@ func (k *kubelet) hold(pod *corev1.Pod, on bool) {
 	k.held[pod.UID] = on
 }
 
-func (k *kubelet) holds(pod *corev1.Pod) bool {
+func (k *kubelet) isHeld(pod *corev1.Pod) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.held[pod.UID]
@@ -91,7 +91,7 @@ func (k *kubelet) holds(pod *corev1.Pod) bool {
 // startKubelet starts a kubelet that stops when the spec ends.
 func startKubelet(namespace string) *kubelet {
 	k := &kubelet{fakes: map[string]*membertest.Fake{}, held: map[types.UID]bool{}}
-	mgr := newManager(admin, namespace, func(o *ctrl.Options) {
+	mgr := newManager(adminConfig, namespace, func(o *ctrl.Options) {
 		o.Cache = cache.Options{DefaultNamespaces: map[string]cache.Config{namespace: {}}}
 	})
 	k.client, k.live = mgr.GetClient(), mgr.GetAPIReader()
@@ -103,7 +103,7 @@ func startKubelet(namespace string) *kubelet {
 
 // Reconcile advances a pod by one step and requeues it after probeInterval.
 func (k *kubelet) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result, error) {
-	again := ctrl.Result{RequeueAfter: tick}
+	again := ctrl.Result{RequeueAfter: probeInterval}
 	pod := &corev1.Pod{}
 	if err := k.client.Get(ctx, req.NamespacedName, pod); err != nil {
 		return ctrl.Result{}, client.IgnoreNotFound(err)
@@ -116,7 +116,7 @@ func (k *kubelet) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result,
 	}
 	k.steps.RLock()
 	defer k.steps.RUnlock()
-	if k.holds(pod) {
+	if k.isHeld(pod) {
 		return again, nil
 	}
 	cluster := pod.Labels[labelInstance]
@@ -142,7 +142,7 @@ func (k *kubelet) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result,
 		return again, err
 	}
 	if strings.HasSuffix(pod.Spec.Containers[0].Image, missingTag) {
-		return again, k.tell(ctx, pod, imageMissing, false)
+		return again, k.reportStatus(ctx, pod, imageMissing, false)
 	}
 	exit := membertest.Running
 	if !fake.Alive(pod.Name) {
@@ -151,69 +151,69 @@ func (k *kubelet) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result,
 			return again, err
 		}
 	}
-	return again, k.tell(ctx, pod, exit, fake.Ready(pod.Name))
+	return again, k.reportStatus(ctx, pod, exit, fake.Ready(pod.Name))
 }
 
 // mount binds and expands the pod's PVC, and returns the ID of its volume.
 func (k *kubelet) mount(ctx context.Context, pod *corev1.Pod) (volume string, ok bool, err error) {
-	claim := &corev1.PersistentVolumeClaim{}
+	pvc := &corev1.PersistentVolumeClaim{}
 	key := client.ObjectKey{Namespace: pod.Namespace, Name: resources.DataVolume + "-" + pod.Name}
-	if err := k.client.Get(ctx, key, claim); err != nil {
+	if err := k.client.Get(ctx, key, pvc); err != nil {
 		return "", false, client.IgnoreNotFound(err)
 	}
-	class := claim.Spec.StorageClassName
+	class := pvc.Spec.StorageClassName
 	if class == nil {
 		return "", false, nil // there is no default storage class
 	}
 	if err := k.client.Get(ctx, client.ObjectKey{Name: *class}, &storagev1.StorageClass{}); err != nil {
 		return "", false, client.IgnoreNotFound(err)
 	}
-	want := claim.Spec.Resources.Requests.Storage()
-	if claim.Status.Phase != corev1.ClaimBound || claim.Status.Capacity.Storage().Cmp(*want) < 0 {
-		if !waitsForPod(claim, pod) {
-			claim.Status.Phase = corev1.ClaimBound
-			claim.Status.Capacity = corev1.ResourceList{corev1.ResourceStorage: *want}
+	want := pvc.Spec.Resources.Requests.Storage()
+	if pvc.Status.Phase != corev1.ClaimBound || pvc.Status.Capacity.Storage().Cmp(*want) < 0 {
+		if !resizeBlockedByPod(pvc, pod) {
+			pvc.Status.Phase = corev1.ClaimBound
+			pvc.Status.Capacity = corev1.ResourceList{corev1.ResourceStorage: *want}
 		}
-		if err := k.client.Status().Update(ctx, claim); err != nil {
+		if err := k.client.Status().Update(ctx, pvc); err != nil {
 			return "", false, ignoreRaces(err)
 		}
 	}
-	return string(claim.UID), true, nil
+	return string(pvc.UID), true, nil
 }
 
 // resizeBlockedByPod reports whether the PVC's expansion must wait until the pod is recreated or stopped. It
 // records that in a PVC condition.
-func waitsForPod(claim *corev1.PersistentVolumeClaim, pod *corev1.Pod) bool {
-	if claim.Status.Phase != corev1.ClaimBound {
+func resizeBlockedByPod(pvc *corev1.PersistentVolumeClaim, pod *corev1.Pod) bool {
+	if pvc.Status.Phase != corev1.ClaimBound {
 		return false
 	}
 	note := corev1.PersistentVolumeClaimCondition{Status: corev1.ConditionTrue, LastTransitionTime: metav1.Now()}
-	switch *claim.Spec.StorageClassName {
-	case growsUnused:
+	switch *pvc.Spec.StorageClassName {
+	case classResizeOnRestart:
 		note.Type = corev1.PersistentVolumeClaimFileSystemResizePending
-	case growsAlone:
+	case classResizeOffline:
 		note.Type, note.Message = corev1.PersistentVolumeClaimControllerResizeError, "rpc error: code = FailedPrecondition desc = volume is in use"
 	default:
 		return false
 	}
-	i := slices.IndexFunc(claim.Status.Conditions, func(c corev1.PersistentVolumeClaimCondition) bool { return c.Type == note.Type })
+	i := slices.IndexFunc(pvc.Status.Conditions, func(c corev1.PersistentVolumeClaimCondition) bool { return c.Type == note.Type })
 	if i < 0 {
-		claim.Status.Conditions = append(claim.Status.Conditions, note)
+		pvc.Status.Conditions = append(pvc.Status.Conditions, note)
 		return true
 	}
 	if note.Message != "" && pod.Status.Phase != corev1.PodSucceeded ||
-		note.Message == "" && !pod.CreationTimestamp.After(claim.Status.Conditions[i].LastTransitionTime.Time) {
+		note.Message == "" && !pod.CreationTimestamp.After(pvc.Status.Conditions[i].LastTransitionTime.Time) {
 		return true
 	}
-	claim.Status.Conditions = slices.Delete(claim.Status.Conditions, i, i+1)
+	pvc.Status.Conditions = slices.Delete(pvc.Status.Conditions, i, i+1)
 	return false
 }
 
 // startServer starts a fake server with the pod's config. Like a real server, it exits immediately if there
 // is no config.
-func (k *kubelet) startServer(ctx context.Context, fake *membertest.Fake, pod *corev1.Pod, cluster, volume string) (membertest.Exit, error) {
+func (k *kubelet) startServer(ctx context.Context, fake *membertest.Fake, pod *corev1.Pod, cluster, volume string) (membertest.ExitCode, error) {
 	settings := &corev1.ConfigMap{}
-	err := k.client.Get(ctx, client.ObjectKey{Namespace: pod.Namespace, Name: resources.MembersName(cluster)}, settings)
+	err := k.client.Get(ctx, client.ObjectKey{Namespace: pod.Namespace, Name: resources.ConfigMapName(cluster)}, settings)
 	if err != nil {
 		return membertest.ExitOther, client.IgnoreNotFound(err)
 	}
@@ -234,19 +234,19 @@ func (k *kubelet) startServer(ctx context.Context, fake *membertest.Fake, pod *c
 	if err := yaml.Unmarshal([]byte(text), &file); err != nil {
 		return membertest.ExitOther, err
 	}
-	if exit := fake.Token(volume, file.Token); exit != membertest.Running {
+	if exit := fake.CheckToken(volume, file.Token); exit != membertest.Running {
 		return exit, nil
 	}
 	fake.Listen(pod.Name, strings.Contains(file.Ports, "http:"), strings.Contains(file.Ports, "https:"))
 	exit := fake.Start(pod.Name, volume, file.Peer, file.State == "new", file.Force)
 	if exit == membertest.Running {
-		fake.Quota(pod.Name, file.Quota)
+		fake.SetQuota(pod.Name, file.Quota)
 	}
 	return exit, nil
 }
 
 // reportStatus updates the pod's status if it has changed.
-func (k *kubelet) tell(ctx context.Context, pod *corev1.Pod, exit membertest.Exit, ready bool) error {
+func (k *kubelet) reportStatus(ctx context.Context, pod *corev1.Pod, exit membertest.ExitCode, ready bool) error {
 	old := pod.DeepCopy()
 	now := metav1.Now()
 	status := corev1.ContainerStatus{Name: resources.Container, Image: "test", ImageID: "test", Ready: ready, Started: ptr.To(exit == membertest.Running)}
@@ -260,7 +260,7 @@ func (k *kubelet) tell(ctx context.Context, pod *corev1.Pod, exit membertest.Exi
 		status.LastTerminationState.Terminated = &corev1.ContainerStateTerminated{ExitCode: int32(exit), Reason: "Error"}
 	}
 	pod.Status.Phase = corev1.PodRunning
-	pod.Status.PodIP = addressOf(pod.Name)
+	pod.Status.PodIP = podIP(pod.Name)
 	pod.Status.PodIPs = []corev1.PodIP{{IP: pod.Status.PodIP}}
 	pod.Status.ContainerStatuses = []corev1.ContainerStatus{status}
 	if pod.Status.StartTime == nil {
@@ -287,7 +287,7 @@ func (k *kubelet) patchStatus(ctx context.Context, old, pod *corev1.Pod) error {
 }
 
 // podIP returns the IP address of a member pod, which ends with the ordinal.
-func addressOf(pod string) string { return "10.0.0." + pod[strings.LastIndexByte(pod, '-')+1:] }
+func podIP(pod string) string { return "10.0.0." + pod[strings.LastIndexByte(pod, '-')+1:] }
 
 // ignoreRaces ignores Conflict and NotFound errors; the next reconcile sees the concurrent change.
 func ignoreRaces(err error) error {

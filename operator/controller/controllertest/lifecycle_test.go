@@ -35,7 +35,7 @@ var _ = Describe("A cluster", func() {
 		f = newFixture(ctx)
 	})
 
-	It("bootstraps from one seed, adds one learner at a time, and then writes nothing", mainPath, func(ctx SpecContext) {
+	It("bootstraps from one seed, adds one learner at a time, and then writes nothing", happyPath, func(ctx SpecContext) {
 		f.ctx = ctx
 		f.fake.Fail(func(call string) error {
 			if call == "add" {
@@ -50,7 +50,7 @@ var _ = Describe("A cluster", func() {
 		f.awaitReady()
 		Expect(f.fake.Changes()).To(Equal([]string{"add x-1", "promote x-1", "add x-2", "promote x-2"}))
 		// A reconcile with a stale cache may repeat an event, which Kubernetes merges into a series.
-		Expect(slices.Compact(f.events.actions())).To(HaveExactElements(
+		Expect(slices.Compact(f.events.all())).To(HaveExactElements(
 			HavePrefix("Normal ApplySet SeedMissing: "), HavePrefix("Normal Promote CaughtUp: learner 1"),
 			HavePrefix("Normal Promote CaughtUp: learner 2"), HavePrefix("Normal Ready AllMembersReady: 3 of 3"),
 		))
@@ -61,13 +61,13 @@ var _ = Describe("A cluster", func() {
 		Expect(conditionTypes(status.Conditions)).To(ConsistOf("Ready", "Available", "AllMembersReady", "UpToDate", "ConfigValid", "StorageHealthy", "MembersSpread", "UpgradeFinished"))
 		Expect(f.condition(v1alpha1.ConditionMembersSpread)).To(HavePrefix("False MajorityOnOneNode: node " + nodeName + " runs 3 of 3 members"))
 		settings := &corev1.ConfigMap{}
-		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: resources.MembersName(f.name)}, settings)).To(Succeed())
+		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: resources.ConfigMapName(f.name)}, settings)).To(Succeed())
 		Expect(settings.Data).To(HaveLen(3))
 		for _, file := range settings.Data {
 			Expect(file).To(ContainSubstring("initial-cluster-state: existing"), "a wiped seed must never bootstrap an empty cluster")
 		}
-		for name, claim := range f.claims() {
-			Expect(claim.Annotations[annotationMember]).To(Equal(f.ids()[strings.TrimPrefix(name, "data-")]))
+		for name, pvc := range f.pvcs() {
+			Expect(pvc.Annotations[annotationMember]).To(Equal(f.memberIDs()[strings.TrimPrefix(name, "data-")]))
 		}
 		stop()
 		f.expectNothingWritten()
@@ -90,17 +90,17 @@ var _ = Describe("A cluster", func() {
 		f.scale(5)
 		f.awaitReady()
 		Expect(f.fake.Changes()[before:]).To(Equal([]string{"move x-0", "remove x-6", "remove x-5"}))
-		Expect(f.events.actions()).NotTo(ContainElement(HavePrefix("Warning")))
-		Expect(f.claims()).To(HaveLen(5))
+		Expect(f.events.all()).NotTo(ContainElement(HavePrefix("Warning")))
+		Expect(f.pvcs()).To(HaveLen(5))
 	})
 
-	It("rolls out a config change one pod at a time, the leader last", mainPath, func(ctx SpecContext) {
+	It("rolls out a config change one pod at a time, the leader last", happyPath, func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(3)
 		f.awaitReady()
 		old := f.pods()
-		before := len(f.events.actions())
+		before := len(f.events.all())
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Server = &v1alpha1.ServerSpec{SnapshotCount: ptr.To(int64(5000))}
 			c.Spec.RequiredSpread = v1alpha1.SpreadZones
@@ -108,16 +108,16 @@ var _ = Describe("A cluster", func() {
 		Eventually(func() bool {
 			p := f.pods()["x-0"]
 			return p.UID != "" && p.UID != old["x-0"].UID
-		}).WithTimeout(patience).Should(BeTrue())
+		}).WithTimeout(waitTimeout).Should(BeTrue())
 		f.awaitReady()
 		for name, p := range f.pods() {
 			Expect(p.UID).NotTo(Equal(old[name].UID))
 			Expect(p.Spec.TopologySpreadConstraints).To(ContainElement(HaveField("WhenUnsatisfiable", corev1.DoNotSchedule)))
 		}
-		Expect(restarts(f.events.actions()[before:])).To(Equal([]string{
+		Expect(restarts(f.events.all()[before:])).To(Equal([]string{
 			"DeletePod pod 2", "DeletePod pod 1", "MoveLeader member 0", "DeletePod pod 0",
 		}))
-		Expect(f.events.actions()[before:]).To(HaveEach(MatchRegexp(`^Normal (DeletePod|MoveLeader|Ready) `)))
+		Expect(f.events.all()[before:]).To(HaveEach(MatchRegexp(`^Normal (DeletePod|MoveLeader|Ready) `)))
 	})
 
 	It("retains its volumes when deleted, and reuses them when recreated", func(ctx SpecContext) {
@@ -125,35 +125,35 @@ var _ = Describe("A cluster", func() {
 		f.startOperator()
 		f.create(3)
 		f.awaitReady()
-		ids, before := f.ids(), len(f.fake.Changes())
+		ids, before := f.memberIDs(), len(f.fake.Changes())
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
-		Eventually(func() []string { return f.left() }).WithTimeout(patience).Should(BeEmpty())
-		Expect(f.claims()).To(HaveLen(3))
-		for _, c := range f.claims() {
+		Eventually(func() []string { return f.leftoverObjects() }).WithTimeout(waitTimeout).Should(BeEmpty())
+		Expect(f.pvcs()).To(HaveLen(3))
+		for _, c := range f.pvcs() {
 			Expect(c.DeletionTimestamp).To(BeNil())
 		}
 		f.create(3)
 		f.awaitReady()
-		Expect(f.ids()).To(Equal(ids))
+		Expect(f.memberIDs()).To(Equal(ids))
 		Expect(f.fake.Changes()[before:]).To(BeEmpty())
 	})
 
-	It("expands its volumes without restarting pods", mainPath, func(ctx SpecContext) {
+	It("expands its volumes without restarting pods", happyPath, func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1)
 		f.awaitReady()
-		pod, set := f.pods()["x-0"].UID, f.set().UID
+		pod, set := f.pods()["x-0"].UID, f.statefulSet().UID
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.Size = resource.MustParse("2Gi") })
 		Eventually(func(g Gomega) {
 			s := &appsv1.StatefulSet{}
 			g.Expect(kube.Get(ctx, f.key(), s)).To(Succeed())
 			g.Expect(s.UID).NotTo(Equal(set))
-		}).WithTimeout(patience).Should(Succeed())
+		}).WithTimeout(waitTimeout).Should(Succeed())
 		f.awaitReady()
-		Expect(f.set().Spec.VolumeClaimTemplates[0].Spec.Resources.Requests.Storage().String()).To(Equal("2Gi"))
-		claim := f.claims()["data-x-0"]
-		Expect(claim.Spec.Resources.Requests.Storage().String()).To(Equal("2Gi"))
+		Expect(f.statefulSet().Spec.VolumeClaimTemplates[0].Spec.Resources.Requests.Storage().String()).To(Equal("2Gi"))
+		pvc := f.pvcs()["data-x-0"]
+		Expect(pvc.Spec.Resources.Requests.Storage().String()).To(Equal("2Gi"))
 		Expect(f.pods()["x-0"].UID).To(Equal(pod))
 	})
 
@@ -162,46 +162,46 @@ var _ = Describe("A cluster", func() {
 		f.startOperator()
 		f.create(3, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = &class })
 		f.awaitReady()
-		ids, before := f.ids(), podUIDs(f)
+		ids, before := f.memberIDs(), podUIDs(f)
 		newest := f.pods()["x-2"].CreationTimestamp
-		Eventually(time.Now).WithTimeout(patience).Should(BeTemporally(">=", newest.Add(time.Second)), "timestamps have a resolution of one second")
+		Eventually(time.Now).WithTimeout(waitTimeout).Should(BeTemporally(">=", newest.Add(time.Second)), "timestamps have a resolution of one second")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.Size = resource.MustParse("2Gi") })
 		Eventually(func(g Gomega) {
-			for name, claim := range f.claims() {
-				g.Expect(claim.Status.Capacity.Storage().String()).To(Equal("2Gi"), name)
+			for name, pvc := range f.pvcs() {
+				g.Expect(pvc.Status.Capacity.Storage().String()).To(Equal("2Gi"), name)
 			}
-		}).WithTimeout(patience).Should(Succeed())
+		}).WithTimeout(waitTimeout).Should(Succeed())
 		f.awaitReady()
 		after := podUIDs(f)
 		for name, uid := range before {
 			Expect(after[name]).NotTo(Equal(uid), name)
 		}
 		Consistently(func() any { return podUIDs(f) }).WithTimeout(4 * time.Second).Should(Equal(after))
-		Expect(f.ids()).To(Equal(ids))
+		Expect(f.memberIDs()).To(Equal(ids))
 	},
-		Entry("with a new pod", growsUnused),
-		Entry("while no pod uses it", growsAlone),
+		Entry("with a new pod", classResizeOnRestart),
+		Entry("while no pod uses it", classResizeOffline),
 	)
 
 	It("releases the pods of a deleted cluster during volume expansion", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
-		f.create(3, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = ptr.To(growsAlone) })
+		f.create(3, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = ptr.To(classResizeOffline) })
 		f.awaitReady()
 		for _, pod := range f.pods() {
 			f.kubelet.hold(&pod, true) // no container terminates, so no volume is expanded
 		}
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.Size = resource.MustParse("2Gi") })
-		claim := f.claims()["data-x-0"]
-		base := client.MergeFrom(claim.DeepCopy()) // without a resource version, because the operator also writes the PVC
-		claim.Status.Conditions = []corev1.PersistentVolumeClaimCondition{{
+		pvc := f.pvcs()["data-x-0"]
+		base := client.MergeFrom(pvc.DeepCopy()) // without a resource version, because the operator also writes the PVC
+		pvc.Status.Conditions = []corev1.PersistentVolumeClaimCondition{{
 			Type: corev1.PersistentVolumeClaimControllerResizeError, Status: corev1.ConditionTrue, Message: codes.FailedPrecondition.String(),
 		}}
-		Expect(kube.Status().Patch(ctx, &claim, base)).To(Succeed())
-		Eventually(func() any { return f.pods()["x-0"].DeletionTimestamp }).WithTimeout(patience).ShouldNot(BeNil())
+		Expect(kube.Status().Patch(ctx, &pvc, base)).To(Succeed())
+		Eventually(func() any { return f.pods()["x-0"].DeletionTimestamp }).WithTimeout(waitTimeout).ShouldNot(BeNil())
 		Expect(f.pods()["x-0"].Finalizers).NotTo(BeEmpty())
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
-		Eventually(func() any { return f.pods()["x-0"].Finalizers }).WithTimeout(patience).Should(BeEmpty())
+		Eventually(func() any { return f.pods()["x-0"].Finalizers }).WithTimeout(waitTimeout).Should(BeEmpty())
 	})
 
 	It("reports a storage class that cannot expand, and applies the other changes", func(ctx SpecContext) {
@@ -220,12 +220,12 @@ var _ = Describe("A cluster", func() {
 			g.Expect(stalled.Reason).To(Equal("VolumeCannotGrow"))
 			g.Expect(s.ReadyReplicas).To(BeEquivalentTo(3))
 			g.Expect(s.Operation).To(BeNil())
-		}).WithTimeout(patience).Should(Succeed())
+		}).WithTimeout(waitTimeout).Should(Succeed())
 	})
 
 	It("reports a failing step, and continues once it succeeds", func(ctx SpecContext) {
 		f.ctx = ctx
-		url := f.startObserved()
+		url := f.startOperatorWithMetrics()
 		f.create(1)
 		f.awaitReady()
 		f.fake.Fail(func(call string) error {
@@ -242,13 +242,13 @@ var _ = Describe("A cluster", func() {
 			g.Expect(ready.Message).To(ContainSubstring("the disk is on fire"))
 			g.Expect(meta.IsStatusConditionTrue(s.Conditions, v1alpha1.ConditionAvailable)).To(BeTrue())
 			g.Expect(s.ObservedGeneration).To(BeEquivalentTo(1), "a failed reconcile must not advance observedGeneration")
-		}).WithTimeout(patience).Should(Succeed())
-		Eventually(f.scrape).WithArguments(url).WithTimeout(patience).Should(SatisfyAll(
+		}).WithTimeout(waitTimeout).Should(Succeed())
+		Eventually(f.scrape).WithArguments(url).WithTimeout(waitTimeout).Should(SatisfyAll(
 			HaveKeyWithValue("metastore_operator_operation_since_timestamp_seconds/operation=ScaleOut", BeNumerically(">", 1e9)),
 			HaveKeyWithValue("metastore_operator_condition_since_timestamp_seconds/condition=Ready/status=False", BeNumerically(">", 1e9)),
 			HaveKeyWithValue("metastore_operator_steps_total/action=AddLearner/failed=true/operation=ScaleOut", BeNumerically(">", 0)),
 		))
-		Eventually(f.eventsOf).WithArguments(ctx).WithTimeout(patience).Should(ContainElement(
+		Eventually(f.clusterEvents).WithArguments(ctx).WithTimeout(waitTimeout).Should(ContainElement(
 			SatisfyAll(HavePrefix("Warning AddLearner ActionFailed: "), HaveSuffix("the disk is on fire"))))
 
 		f.fake.Fail(nil)
@@ -272,14 +272,14 @@ var _ = Describe("A cluster", func() {
 			p.Status.Conditions = slices.DeleteFunc(p.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == corev1.PodReady })
 			g.Expect(client.IgnoreNotFound(kube.Status().Patch(ctx, &p, client.MergeFrom(base)))).To(Succeed())
 			g.Expect(f.pods()["x-0"].UID).NotTo(Equal(old.UID))
-		}).WithTimeout(patience).Should(Succeed())
+		}).WithTimeout(waitTimeout).Should(Succeed())
 		Expect(kube.Create(ctx, newNode())).To(Succeed())
 		f.awaitReady()
 	})
 })
 
 // leftoverObjects lists the objects that remain of a deleted cluster, except for PVCs.
-func (f *fixture) left() []string {
+func (f *fixture) leftoverObjects() []string {
 	var out []string
 	for _, list := range []client.ObjectList{
 		&v1alpha1.MetaStoreClusterList{}, &corev1.PodList{}, &corev1.ServiceList{}, &policyv1.PodDisruptionBudgetList{},
@@ -292,7 +292,7 @@ func (f *fixture) left() []string {
 		})).To(Succeed())
 	}
 	settings := &corev1.ConfigMap{}
-	err := kube.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: resources.MembersName(f.name)}, settings)
+	err := kube.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: resources.ConfigMapName(f.name)}, settings)
 	if !apierrors.IsNotFound(err) {
 		out = append(out, settings.Name)
 	}

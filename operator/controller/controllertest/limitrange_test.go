@@ -13,18 +13,20 @@ import (
 var _ = Describe("A LimitRange that the members satisfy", func() {
 	It("does not block a restore", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		f.reads(artifact{})
-		least := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("100m")}
+		f.useArtifact(fakeArtifact{})
+		minResources := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("100m")}
 		Expect(kube.Create(ctx, &corev1.LimitRange{
 			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "least"},
-			Spec:       corev1.LimitRangeSpec{Limits: []corev1.LimitRangeItem{{Type: corev1.LimitTypeContainer, Min: least}}},
+			Spec:       corev1.LimitRangeSpec{Limits: []corev1.LimitRangeItem{{Type: corev1.LimitTypeContainer, Min: minResources}}},
 		})).To(Succeed())
 		f.startOperator()
-		f.create(1, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Resources = &v1alpha1.MemberResources{Requests: least} })
+		f.create(1, func(c *v1alpha1.MetaStoreCluster) {
+			c.Spec.Resources = &v1alpha1.MemberResources{Requests: minResources}
+		})
 		f.awaitReady()
-		f.restore(v1alpha1.RestoreInPlace)
+		f.createRestore(v1alpha1.RestoreInPlace)
 		Expect(f.awaitRestore(v1alpha1.ConditionComplete).Message).NotTo(ContainSubstring("could not be deleted"))
-		Expect(f.asked("finish")).NotTo(BeNil())
+		Expect(f.lastJobArgs("finish")).NotTo(BeNil())
 		f.awaitReady()
 	})
 })

@@ -19,16 +19,16 @@ var _ = Describe("After data loss, the operator", func() {
 		f.startOperator()
 		f.create(3)
 		f.awaitReady()
-		before, old := len(f.fake.Changes()), f.claims()["data-x-2"].UID
-		f.bind("x-1", nodeName) // an existing node
-		f.bind("x-2", "gone")
+		before, old := len(f.fake.Changes()), f.pvcs()["data-x-2"].UID
+		f.bindToNode("x-1", nodeName) // an existing node
+		f.bindToNode("x-2", "gone")
 		pod := f.pods()["x-2"]
 		f.kubelet.hold(&pod, true)
 		f.fake.Stop("x-2")
-		f.unready(pod)
-		Eventually(func() any { return f.claims()["data-x-2"].DeletionTimestamp }).WithTimeout(patience).ShouldNot(BeNil())
+		f.markUnready(pod)
+		Eventually(func() any { return f.pvcs()["data-x-2"].DeletionTimestamp }).WithTimeout(waitTimeout).ShouldNot(BeNil())
 		f.kubelet.hold(&pod, false)
-		Eventually(func() any { return f.claims()["data-x-2"].UID }).WithTimeout(patience).ShouldNot(Equal(old))
+		Eventually(func() any { return f.pvcs()["data-x-2"].UID }).WithTimeout(waitTimeout).ShouldNot(Equal(old))
 		f.awaitReady()
 		Expect(f.fake.Changes()[before:]).To(Equal([]string{"remove x-2", "add x-2", "promote x-2"}))
 	})
@@ -40,13 +40,13 @@ var _ = Describe("After data loss, the operator", func() {
 			c.Spec.Repair = &v1alpha1.RepairSpec{Mode: v1alpha1.RepairManual}
 		})
 		f.awaitReady()
-		before, id := len(f.fake.Changes()), f.ids()["x-1"]
-		f.lose("x-1")
+		before, id := len(f.fake.Changes()), f.memberIDs()["x-1"]
+		f.loseData("x-1")
 		Eventually(func(g Gomega) {
 			stalled := meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionStalled)
 			g.Expect(stalled).NotTo(BeNil())
 			g.Expect(stalled.Message).To(ContainSubstring("etcdctl member remove"))
-		}).WithTimeout(patience).Should(Succeed())
+		}).WithTimeout(waitTimeout).Should(Succeed())
 		Expect(f.fake.Changes()[before:]).To(BeEmpty())
 		Expect(f.fake.Remove(ctx, nil, parseMember(id))).To(Succeed())
 		f.awaitReady()
@@ -61,13 +61,13 @@ var _ = Describe("After data loss, the operator", func() {
 		before := len(f.fake.Changes())
 		f.fake.Lag("x-1", true)
 		Expect(f.fake.Write(10)).To(BeTrue())
-		f.lose("x-0", "x-2", "x-4")
+		f.loseData("x-0", "x-2", "x-4")
 		Eventually(func(g Gomega) {
 			stalled := meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionStalled)
 			g.Expect(stalled).NotTo(BeNil())
 			g.Expect(stalled.Reason).To(Equal("QuorumLost"))
 			g.Expect(stalled.Message).To(And(ContainSubstring("member 3 is the most up-to-date"), ContainSubstring(v1alpha1.AnnotationRecoverQuorum)))
-		}).WithTimeout(patience).Should(Succeed())
+		}).WithTimeout(waitTimeout).Should(Succeed())
 		Expect(f.fake.Changes()[before:]).To(BeEmpty())
 
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
@@ -75,7 +75,7 @@ var _ = Describe("After data loss, the operator", func() {
 		})
 		Consistently(func() []string { return f.fake.Changes()[before:] }, "1s").Should(BeEmpty())
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Annotations[v1alpha1.AnnotationRecoverQuorum] = f.name })
-		Eventually(f.fake.Changes).WithTimeout(patience).Should(ContainElement("force x-3"))
+		Eventually(f.fake.Changes).WithTimeout(waitTimeout).Should(ContainElement("force x-3"))
 		f.fake.Lag("x-1", false)
 		f.awaitReady()
 		Expect(f.fake.Changes()[before:]).To(Equal([]string{
@@ -90,8 +90,8 @@ var _ = Describe("After data loss, the operator", func() {
 		Expect(r.Candidates).To(HaveLen(5))
 		Expect(r.Candidates[1].LogIndex).To(BeNumerically("<", r.Candidates[3].LogIndex))
 		Expect(r.Candidates[4].Finding).To(Equal("DataGone"))
-		for _, claim := range f.claims() {
-			Expect(claim.Annotations).NotTo(HaveKey(annotationRecovery))
+		for _, pvc := range f.pvcs() {
+			Expect(pvc.Annotations).NotTo(HaveKey(annotationRecovery))
 		}
 	})
 
@@ -105,19 +105,19 @@ var _ = Describe("After data loss, the operator", func() {
 				c.Annotations = map[string]string{v1alpha1.AnnotationRecoverQuorum: value}
 			})
 		}
-		f.lose("x-0", "x-1")
+		f.loseData("x-0", "x-1")
 		allow(f.name)
-		Eventually(f.fake.Changes).WithTimeout(patience).Should(ContainElement("force x-2"))
+		Eventually(f.fake.Changes).WithTimeout(waitTimeout).Should(ContainElement("force x-2"))
 		f.awaitReady()
 
 		allow(f.name)
 		f.awaitReady()
 		before := len(f.fake.Changes())
-		f.lose("x-1", "x-2")
-		Eventually(func() string { return f.condition(v1alpha1.ConditionStalled) }).WithTimeout(patience).Should(ContainSubstring("recover-quorum to x/2,"))
+		f.loseData("x-1", "x-2")
+		Eventually(func() string { return f.condition(v1alpha1.ConditionStalled) }).WithTimeout(waitTimeout).Should(ContainSubstring("recover-quorum to x/2,"))
 		Consistently(func() []string { return f.fake.Changes()[before:] }, "2s").Should(BeEmpty())
 		allow("x/2")
-		Eventually(f.fake.Changes).WithTimeout(patience).Should(ContainElement("force x-0"))
+		Eventually(f.fake.Changes).WithTimeout(waitTimeout).Should(ContainElement("force x-0"))
 		f.awaitReady()
 	})
 })

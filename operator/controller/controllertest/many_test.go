@@ -18,48 +18,48 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-var many = flag.Int("clusters", 5, "number of clusters that one operator manages concurrently")
+var clusterCount = flag.Int("clusters", 5, "number of clusters that one operator manages concurrently")
 
 // An idle operator sends no requests to the API server, regardless of the number of clusters: it reads from
 // caches and has nothing to write.
 var _ = Describe("Many clusters", func() {
 	It("cause no API requests while nothing changes", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		calls := &callCounter{}
-		passes := f.startCounting(calls)
-		before, began := heap(), time.Now()
-		for i := range *many {
+		calls := &requestCounter{}
+		passes := f.startCountingOperator(calls)
+		before, start := heapBytes(), time.Now()
+		for i := range *clusterCount {
 			f.name = fmt.Sprintf("x-%d", i)
 			f.create(1)
 		}
-		f.awaitAll(*many)
+		f.awaitAll(*clusterCount)
 		AddReportEntry("figures", fmt.Sprintf("%d clusters ready after %s and %d calls of the operator",
-			*many, time.Since(began).Round(time.Second), calls.take()))
+			*clusterCount, time.Since(start).Round(time.Second), calls.reset()))
 		settled := passes.get()
-		Eventually(passes.get).WithTimeout(patience).Should(BeNumerically(">=", settled+2**many), "cluster reconciles")
-		calls.take() // discards the final status updates
+		Eventually(passes.get).WithTimeout(waitTimeout).Should(BeNumerically(">=", settled+2**clusterCount), "cluster reconciles")
+		calls.reset() // discards the final status updates
 		settled = passes.get()
-		Eventually(passes.get).WithTimeout(patience).Should(BeNumerically(">=", settled+5**many), "cluster reconciles")
-		made := calls.take()
+		Eventually(passes.get).WithTimeout(waitTimeout).Should(BeNumerically(">=", settled+5**clusterCount), "cluster reconciles")
+		created := calls.reset()
 		AddReportEntry("figures", fmt.Sprintf("%d requests in %d reconciles; %d KiB of heap per cluster, including test overhead",
-			made, passes.get()-settled, (heap()-before)/uint64(*many)>>10))
-		Expect(made).To(BeZero())
+			created, passes.get()-settled, (heapBytes()-before)/uint64(*clusterCount)>>10))
+		Expect(created).To(BeZero())
 	}, NodeTimeout(5*time.Minute))
 })
 
 // startCountingOperator starts an operator, counts its API requests, and returns a counter of its reconciles.
-func (f *fixture) startCounting(calls *callCounter) (passes *counted) {
+func (f *fixture) startCountingOperator(calls *requestCounter) (passes *syncCounter) {
 	GinkgoHelper()
-	config := rest.CopyConfig(shipped)
-	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return calls.before(next) })
+	config := rest.CopyConfig(operatorConfig)
+	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return calls.wrapTransport(next) })
 	mgr := newManager(config, f.namespace)
 	r := f.reconciler(mgr.GetClient(), mgr.GetAPIReader(), nil)
-	r.Concurrency, passes = 4, &counted{} // the production default
+	r.Concurrency, passes = 4, &syncCounter{} // the production default
 	r.Now = func() time.Time {
 		passes.add()
 		return time.Now()
 	}
-	r.Members = func(c *v1alpha1.MetaStoreCluster, _ member.Credentials) member.Access {
+	r.Members = func(c *v1alpha1.MetaStoreCluster, _ member.Credentials) member.Client {
 		return f.kubelet.fake(c.Name)
 	}
 	f.run(mgr, r)
@@ -82,35 +82,35 @@ func (f *fixture) awaitAll(n int) {
 	}).WithTimeout(4 * time.Minute).Should(Equal(n))
 }
 
-func heap() uint64 {
+func heapBytes() uint64 {
 	var m runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&m)
 	return m.HeapAlloc
 }
 
-type counted struct {
+type syncCounter struct {
 	mu sync.Mutex
 	n  int
 }
 
-func (c *counted) add() {
+func (c *syncCounter) add() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.n++
 }
 
-func (c *counted) get() int {
+func (c *syncCounter) get() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.n
 }
 
 // requestCounter counts requests to the API server, except for watches.
-type callCounter struct{ calls counted }
+type requestCounter struct{ calls syncCounter }
 
 // reset zeroes the count and returns its previous value.
-func (c *callCounter) take() int {
+func (c *requestCounter) reset() int {
 	c.calls.mu.Lock()
 	defer c.calls.mu.Unlock()
 	n := c.calls.n
@@ -118,7 +118,7 @@ func (c *callCounter) take() int {
 	return n
 }
 
-func (c *callCounter) before(next http.RoundTripper) http.RoundTripper {
+func (c *requestCounter) wrapTransport(next http.RoundTripper) http.RoundTripper {
 	return roundTripper(func(r *http.Request) (*http.Response, error) {
 		if r.URL.Query().Get("watch") == "" {
 			c.calls.add()

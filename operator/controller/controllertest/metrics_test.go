@@ -19,16 +19,16 @@ import (
 )
 
 var _ = Describe("Events and metrics", func() {
-	It("report the operator's actions, and the metrics are removed with the cluster", mainPath, func(ctx SpecContext) {
+	It("report the operator's actions, and the metrics are removed with the cluster", happyPath, func(ctx SpecContext) {
 		f := newFixture(ctx)
-		url := f.startObserved()
+		url := f.startOperatorWithMetrics()
 		f.create(1)
 		f.awaitReady()
 		f.scale(3)
 		f.awaitReady()
 		f.wipe("x-1")
 		// The Ready condition may still predate the data loss.
-		Eventually(func() string { return strings.Join(f.fake.Changes(), ", ") }).WithTimeout(patience).
+		Eventually(func() string { return strings.Join(f.fake.Changes(), ", ") }).WithTimeout(waitTimeout).
 			Should(HaveSuffix("remove x-1, add x-1, promote x-1"))
 		f.awaitReady()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
@@ -38,13 +38,13 @@ var _ = Describe("Events and metrics", func() {
 
 		By("events")
 		for _, action := range []string{"ApplySet", "Promote", "Ready", "Remove", "DeleteVolume", "DeletePod", "MoveLeader"} {
-			Eventually(f.eventsOf).WithArguments(ctx).WithTimeout(patience).Should(ContainElement(HavePrefix("Normal "+action+" ")), action)
+			Eventually(f.clusterEvents).WithArguments(ctx).WithTimeout(waitTimeout).Should(ContainElement(HavePrefix("Normal "+action+" ")), action)
 		}
-		Eventually(f.eventsOf).WithArguments(ctx).WithTimeout(patience).Should(ContainElement(
+		Eventually(f.clusterEvents).WithArguments(ctx).WithTimeout(waitTimeout).Should(ContainElement(
 			"Normal Remove DataGone: member 1 found its data directory empty although it had started before; replacing the member"))
 
 		By("metrics")
-		Eventually(f.scrape).WithArguments(url).WithTimeout(patience).Should(SatisfyAll(
+		Eventually(f.scrape).WithArguments(url).WithTimeout(waitTimeout).Should(SatisfyAll(
 			HaveKeyWithValue("metastore_operator_repairs_total/reason=DataGone", 1.0),
 			HaveKeyWithValue("metastore_operator_rolled_pods_total", 3.0),
 			HaveKeyWithValue("metastore_operator_steps_total/action=AddLearner/failed=false/operation=ScaleOut", 2.0),
@@ -54,16 +54,16 @@ var _ = Describe("Events and metrics", func() {
 		))
 		c := f.cluster()
 		Expect(kube.Delete(ctx, c)).To(Succeed())
-		Eventually(f.scrape).WithArguments(url).WithTimeout(patience).Should(BeEmpty())
+		Eventually(f.scrape).WithArguments(url).WithTimeout(waitTimeout).Should(BeEmpty())
 	})
 })
 
 // startOperatorWithMetrics starts an operator that sends its events to the API server, as in production, and
 // returns its metrics URL.
-func (f *fixture) startObserved() (url string) {
+func (f *fixture) startOperatorWithMetrics() (url string) {
 	GinkgoHelper()
 	address := freeport.On("127.0.0.1")
-	mgr := newManager(shipped, f.namespace, func(o *ctrl.Options) { o.Metrics.BindAddress = address })
+	mgr := newManager(operatorConfig, f.namespace, func(o *ctrl.Options) { o.Metrics.BindAddress = address })
 	r := f.reconciler(mgr.GetClient(), mgr.GetAPIReader(), f.fake)
 	r.Events = mgr.GetEventRecorder("metastore-operator")
 	f.run(mgr, r)
@@ -71,7 +71,7 @@ func (f *fixture) startObserved() (url string) {
 }
 
 // clusterEvents returns the cluster's events from the API server.
-func (f *fixture) eventsOf(ctx SpecContext) []string {
+func (f *fixture) clusterEvents(ctx SpecContext) []string {
 	list := &eventsv1.EventList{}
 	Expect(kube.List(ctx, list, client.InNamespace(f.namespace))).To(Succeed())
 	var out []string
@@ -85,11 +85,11 @@ func (f *fixture) eventsOf(ctx SpecContext) []string {
 
 // scrape returns the operator's own series for this cluster, keyed by name and labels.
 func (f *fixture) scrape(g Gomega, url string) map[string]float64 {
-	answer, err := http.Get(url)
+	resp, err := http.Get(url)
 	g.Expect(err).NotTo(HaveOccurred())
-	defer answer.Body.Close()
+	defer resp.Body.Close()
 	parser := expfmt.NewTextParser(model.UTF8Validation)
-	families, err := parser.TextToMetricFamilies(answer.Body)
+	families, err := parser.TextToMetricFamilies(resp.Body)
 	g.Expect(err).NotTo(HaveOccurred())
 	out := map[string]float64{}
 	for name, family := range families {
@@ -97,16 +97,16 @@ func (f *fixture) scrape(g Gomega, url string) map[string]float64 {
 			continue
 		}
 		for _, m := range family.Metric {
-			key, mine := name, false
+			key, inNamespace := name, false
 			for _, l := range m.Label {
 				switch {
 				case l.GetName() == "namespace":
-					mine = l.GetValue() == f.namespace
+					inNamespace = l.GetValue() == f.namespace
 				case l.GetName() != "cluster":
 					key += "/" + l.GetName() + "=" + l.GetValue()
 				}
 			}
-			if mine {
+			if inNamespace {
 				out[key] = m.GetCounter().GetValue() + m.GetGauge().GetValue()
 			}
 		}

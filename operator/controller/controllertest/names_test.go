@@ -15,13 +15,13 @@ import (
 )
 
 var _ = Describe("An unmanaged object with the name of a cluster", func() {
-	theirs := map[string]string{"app": "etcd"}
+	unmanaged := map[string]string{"app": "etcd"}
 
 	It("is left unchanged if it is a Service, and the members serve without one", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		service := &corev1.Service{
 			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: f.name},
-			Spec:       corev1.ServiceSpec{Selector: theirs, Ports: []corev1.ServicePort{{Name: "client", Port: 2379}}},
+			Spec:       corev1.ServiceSpec{Selector: unmanaged, Ports: []corev1.ServicePort{{Name: "client", Port: 2379}}},
 		}
 		Expect(kube.Create(ctx, service)).To(Succeed())
 		f.startOperator()
@@ -32,7 +32,7 @@ var _ = Describe("An unmanaged object with the name of a cluster", func() {
 		Expect(kube.Get(ctx, f.key(), now)).To(Succeed())
 		Expect(now.ResourceVersion).To(Equal(service.ResourceVersion))
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
-		Eventually(f.pods).WithTimeout(patience).Should(BeEmpty())
+		Eventually(f.pods).WithTimeout(waitTimeout).Should(BeEmpty())
 		Consistently(func() error { return kube.Get(ctx, f.key(), now) }).WithTimeout(2 * time.Second).Should(Succeed())
 	})
 
@@ -50,8 +50,8 @@ var _ = Describe("An unmanaged object with the name of a cluster", func() {
 		})).To(Succeed())
 		f.startOperator()
 		f.create(1)
-		Eventually(func() string { return f.condition(v1alpha1.ConditionAllMembersReady) }).WithTimeout(patience).Should(HavePrefix("True"))
-		Eventually(func() string { return f.condition(v1alpha1.ConditionReady) }).WithTimeout(patience).Should(
+		Eventually(func() string { return f.condition(v1alpha1.ConditionAllMembersReady) }).WithTimeout(waitTimeout).Should(HavePrefix("True"))
+		Eventually(func() string { return f.condition(v1alpha1.ConditionReady) }).WithTimeout(waitTimeout).Should(
 			HavePrefix("False NameTaken: Service x belongs to MetaStoreCluster other, so this cluster's clients are routed there"))
 	})
 
@@ -60,9 +60,9 @@ var _ = Describe("An unmanaged object with the name of a cluster", func() {
 		set := &appsv1.StatefulSet{
 			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: f.name},
 			Spec: appsv1.StatefulSetSpec{
-				Selector: &metav1.LabelSelector{MatchLabels: theirs},
+				Selector: &metav1.LabelSelector{MatchLabels: unmanaged},
 				Template: corev1.PodTemplateSpec{
-					ObjectMeta: metav1.ObjectMeta{Labels: theirs},
+					ObjectMeta: metav1.ObjectMeta{Labels: unmanaged},
 					Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "etcd", Image: "registry.test/etcd"}}},
 				},
 			},
@@ -71,7 +71,7 @@ var _ = Describe("An unmanaged object with the name of a cluster", func() {
 		f.startOperator()
 		f.create(1)
 		f.awaitStalled(plan.ReasonNameTaken, "StatefulSet/x already exists and is not managed by the operator")
-		Expect(f.set().Generation).To(Equal(set.Generation))
-		Expect(f.set().OwnerReferences).To(BeEmpty())
+		Expect(f.statefulSet().Generation).To(Equal(set.Generation))
+		Expect(f.statefulSet().OwnerReferences).To(BeEmpty())
 	})
 })

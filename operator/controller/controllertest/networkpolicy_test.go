@@ -31,28 +31,28 @@ var _ = Describe("The peer port", func() {
 	It("has a NetworkPolicy that is restored after an edit or deletion", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
-		f.create(1, withPolicy)
+		f.create(1, withNetworkPolicy)
 		f.awaitReady()
-		Eventually(ready(f)).WithTimeout(patience).Should(HavePrefix("True NetworkPolicyExists"))
-		p := f.policy()
+		Eventually(ready(f)).WithTimeout(waitTimeout).Should(HavePrefix("True NetworkPolicyExists"))
+		p := f.networkPolicy()
 		Expect(metav1.IsControlledBy(p, f.cluster())).To(BeTrue(), "it is deleted with the cluster")
 		wanted := p.Spec
 		By("opening the port")
-		change(ctx, p, func(p *networkingv1.NetworkPolicy) { p.Spec.Ingress = []networkingv1.NetworkPolicyIngressRule{{}} }, client.FieldOwner("kubectl-edit"))
-		Eventually(func() networkingv1.NetworkPolicySpec { return f.policy().Spec }).WithTimeout(patience).Should(Equal(wanted))
+		patchObject(ctx, p, func(p *networkingv1.NetworkPolicy) { p.Spec.Ingress = []networkingv1.NetworkPolicyIngressRule{{}} }, client.FieldOwner("kubectl-edit"))
+		Eventually(func() networkingv1.NetworkPolicySpec { return f.networkPolicy().Spec }).WithTimeout(waitTimeout).Should(Equal(wanted))
 		By("removing its labels")
-		change(ctx, f.policy(), func(p *networkingv1.NetworkPolicy) { p.Labels = nil }, client.FieldOwner("kubectl-edit"))
-		Eventually(func() map[string]string { return f.policy().Labels }).WithTimeout(patience).Should(Equal(resources.Labels(f.name)))
+		patchObject(ctx, f.networkPolicy(), func(p *networkingv1.NetworkPolicy) { p.Labels = nil }, client.FieldOwner("kubectl-edit"))
+		Eventually(func() map[string]string { return f.networkPolicy().Labels }).WithTimeout(waitTimeout).Should(Equal(resources.Labels(f.name)))
 		By("removing its owner")
-		change(ctx, f.policy(), func(p *networkingv1.NetworkPolicy) { p.OwnerReferences = nil }, client.FieldOwner("kubectl-edit"))
-		Eventually(func() bool { return metav1.IsControlledBy(f.policy(), f.cluster()) }).WithTimeout(patience).Should(BeTrue())
+		patchObject(ctx, f.networkPolicy(), func(p *networkingv1.NetworkPolicy) { p.OwnerReferences = nil }, client.FieldOwner("kubectl-edit"))
+		Eventually(func() bool { return metav1.IsControlledBy(f.networkPolicy(), f.cluster()) }).WithTimeout(waitTimeout).Should(BeTrue())
 		By("deleting it")
-		Expect(kube.Delete(ctx, f.policy())).To(Succeed())
+		Expect(kube.Delete(ctx, f.networkPolicy())).To(Succeed())
 		Eventually(func(g Gomega) {
 			p := &networkingv1.NetworkPolicy{}
 			g.Expect(kube.Get(ctx, f.policyKey(), p)).To(Succeed())
 			g.Expect(p.Spec).To(Equal(wanted))
-		}).WithTimeout(patience).Should(Succeed())
+		}).WithTimeout(waitTimeout).Should(Succeed())
 	})
 
 	It("has a NetworkPolicy only while the spec enables one", func(ctx SpecContext) {
@@ -67,17 +67,17 @@ var _ = Describe("The peer port", func() {
 		}
 		Expect(policies(Default)).To(BeEmpty())
 		By("enabling the NetworkPolicy")
-		f.edit(withPolicy)
-		Eventually(ready(f)).WithTimeout(patience).Should(HavePrefix("True NetworkPolicyExists"))
-		Expect(f.policy().Spec.Ingress[1].From).To(BeEmpty())
+		f.edit(withNetworkPolicy)
+		Eventually(ready(f)).WithTimeout(waitTimeout).Should(HavePrefix("True NetworkPolicyExists"))
+		Expect(f.networkPolicy().Spec.Ingress[1].From).To(BeEmpty())
 		By("restricting the clients")
 		clients := []networkingv1.NetworkPolicyPeer{{PodSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}}}}
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.NetworkPolicy.ClientsFrom = clients })
-		Eventually(func() []networkingv1.NetworkPolicyPeer { return f.policy().Spec.Ingress[1].From }).WithTimeout(patience).Should(Equal(clients))
+		Eventually(func() []networkingv1.NetworkPolicyPeer { return f.networkPolicy().Spec.Ingress[1].From }).WithTimeout(waitTimeout).Should(Equal(clients))
 		By("disabling the NetworkPolicy")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.NetworkPolicy = nil })
-		Eventually(policies).WithTimeout(patience).Should(BeEmpty())
-		Eventually(ready(f)).WithTimeout(patience).Should(BeEmpty())
+		Eventually(policies).WithTimeout(waitTimeout).Should(BeEmpty())
+		Eventually(ready(f)).WithTimeout(waitTimeout).Should(BeEmpty())
 	})
 
 	It("keeps an unmanaged NetworkPolicy when the spec enables none", func(ctx SpecContext) {
@@ -90,13 +90,13 @@ var _ = Describe("The peer port", func() {
 		f.create(1)
 		f.awaitReady()
 		f.expectNothingWritten()
-		Expect(f.policy().ResourceVersion).To(Equal(foreign.ResourceVersion))
+		Expect(f.networkPolicy().ResourceVersion).To(Equal(foreign.ResourceVersion))
 	})
 
 	It("has no NetworkPolicy while writing it fails, and reconciliation continues", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		var repaired atomic.Bool
-		config := rest.CopyConfig(shipped)
+		config := rest.CopyConfig(operatorConfig)
 		config.Wrap(func(next http.RoundTripper) http.RoundTripper {
 			return roundTripper(func(r *http.Request) (*http.Response, error) {
 				if r.Method == http.MethodGet || repaired.Load() || !strings.Contains(r.URL.Path, "/networkpolicies/") {
@@ -112,7 +112,7 @@ var _ = Describe("The peer port", func() {
 			})
 		})
 		f.startOperatorAs(config)
-		f.create(1, withPolicy)
+		f.create(1, withNetworkPolicy)
 		f.awaitReady()
 		Expect(ready(f)()).To(HavePrefix("False NetworkPolicyMissing"))
 		Expect(ready(f)()).To(ContainSubstring("failed calling webhook"))
@@ -120,7 +120,7 @@ var _ = Describe("The peer port", func() {
 		f.awaitReady()
 		By("repairing the webhook")
 		repaired.Store(true)
-		Eventually(ready(f)).WithTimeout(patience).Should(HavePrefix("True NetworkPolicyExists"))
+		Eventually(ready(f)).WithTimeout(waitTimeout).Should(HavePrefix("True NetworkPolicyExists"))
 	})
 
 	It("has no NetworkPolicy while an unmanaged one conflicts, and the cluster stays available", func(ctx SpecContext) {
@@ -128,17 +128,17 @@ var _ = Describe("The peer port", func() {
 		foreign := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: f.policyKey().Name}}
 		Expect(kube.Create(ctx, foreign)).To(Succeed())
 		f.startOperator()
-		f.create(1, withPolicy)
+		f.create(1, withNetworkPolicy)
 		f.awaitReady()
 		Expect(ready(f)()).To(HavePrefix("False NetworkPolicyMissing"))
 		Expect(ready(f)()).To(ContainSubstring("NetworkPolicy x-peers already exists and is not managed by the operator"))
-		Expect(f.policy().ResourceVersion).To(Equal(foreign.ResourceVersion))
+		Expect(f.networkPolicy().ResourceVersion).To(Equal(foreign.ResourceVersion))
 		Expect(kube.Delete(ctx, foreign)).To(Succeed())
-		Eventually(ready(f)).WithTimeout(patience).Should(HavePrefix("True NetworkPolicyExists"))
+		Eventually(ready(f)).WithTimeout(waitTimeout).Should(HavePrefix("True NetworkPolicyExists"))
 	})
 
 	DescribeTable("has no NetworkPolicy while the operator's RBAC is outdated, and the cluster stays available",
-		func(ctx SpecContext, says string, left ...string) {
+		func(ctx SpecContext, wantMessage string, left ...string) {
 			f := newFixture(ctx)
 			role := &rbacv1.ClusterRole{}
 			Expect(kube.Get(ctx, client.ObjectKey{Name: "metastore-operator"}, role)).To(Succeed())
@@ -157,16 +157,16 @@ var _ = Describe("The peer port", func() {
 				Subjects:   []rbacv1.Subject{{APIGroup: rbacv1.GroupName, Kind: rbacv1.UserKind, Name: role.Name}},
 			}
 			Expect(kube.Create(ctx, binding)).To(Succeed())
-			config := rest.CopyConfig(admin)
+			config := rest.CopyConfig(adminConfig)
 			config.Impersonate.UserName = role.Name
 			f.startOperatorAs(config)
-			f.create(1, withPolicy)
+			f.create(1, withNetworkPolicy)
 			f.awaitReady()
 			Expect(ready(f)()).To(HavePrefix("False NetworkPolicyMissing"))
-			Expect(ready(f)()).To(ContainSubstring(says))
+			Expect(ready(f)()).To(ContainSubstring(wantMessage))
 			By("upgrading the role")
-			change(ctx, role, func(r *rbacv1.ClusterRole) { r.Rules = whole })
-			Eventually(ready(f)).WithTimeout(patience).Should(HavePrefix("True NetworkPolicyExists"))
+			patchObject(ctx, role, func(r *rbacv1.ClusterRole) { r.Rules = whole })
+			Eventually(ready(f)).WithTimeout(waitTimeout).Should(HavePrefix("True NetworkPolicyExists"))
 		},
 		Entry("without access to NetworkPolicies", "the operator is not permitted to read NetworkPolicies"),
 		Entry("with read-only access", `cannot patch resource "networkpolicies"`, "get", "list", "watch"),
@@ -174,14 +174,16 @@ var _ = Describe("The peer port", func() {
 })
 
 // withNetworkPolicy enables the NetworkPolicy.
-func withPolicy(c *v1alpha1.MetaStoreCluster) { c.Spec.NetworkPolicy = &v1alpha1.NetworkPolicySpec{} }
+func withNetworkPolicy(c *v1alpha1.MetaStoreCluster) {
+	c.Spec.NetworkPolicy = &v1alpha1.NetworkPolicySpec{}
+}
 
 func (f *fixture) policyKey() client.ObjectKey {
 	return client.ObjectKey{Namespace: f.namespace, Name: resources.PeerPolicyName(f.name)}
 }
 
 // networkPolicy returns the NetworkPolicy of the peer port.
-func (f *fixture) policy() *networkingv1.NetworkPolicy {
+func (f *fixture) networkPolicy() *networkingv1.NetworkPolicy {
 	GinkgoHelper()
 	p := &networkingv1.NetworkPolicy{}
 	Expect(kube.Get(f.ctx, f.policyKey(), p)).To(Succeed())

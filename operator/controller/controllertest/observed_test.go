@@ -59,7 +59,7 @@ func outcomeOf(b *v1alpha1.MetaStoreBackup) backup.Outcome {
 }
 
 // hasRestoreFinalizer reports whether a restore still has its finalizer.
-func held(r *v1alpha1.MetaStoreRestore) bool {
+func hasRestoreFinalizer(r *v1alpha1.MetaStoreRestore) bool {
 	return slices.Contains(r.Finalizers, v1alpha1.FinalizerRestore)
 }
 

@@ -25,68 +25,68 @@ import (
 )
 
 var (
-	othersSeed   = flag.Uint64("others.seed", 0, "random seed of the competing writer; 0 picks a new one for each run")
-	othersRounds = flag.Int("others.rounds", 10, "number of changes that the competing writer makes")
+	mutatorSeed   = flag.Uint64("others.seed", 0, "random seed of the competing writer; 0 picks a new one for each run")
+	mutatorRounds = flag.Int("others.rounds", 10, "number of changes that the competing writer makes")
 )
 
 // maxOperatorWrites is how often the operator may change an object after one external change and one spec
 // change.
-const mostChanges = 8
+const maxOperatorWrites = 8
 
 var _ = Describe("A competing writer", func() {
 	It("changes any field of any object, and the operator restores its own fields and converges", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		log := f.startLogged()
-		f.create(1, withPolicy)
+		log := f.startOperatorWithApplyLog()
+		f.create(1, withNetworkPolicy)
 		f.awaitReady()
-		w := newWriter(f)
-		for round := range *othersRounds {
+		w := newFieldMutator(f)
+		for round := range *mutatorRounds {
 			log.reset()
-			what := w.beside(func() {
+			what := w.writeAround(func() {
 				f.edit(func(c *v1alpha1.MetaStoreCluster) {
 					c.Spec.Server = &v1alpha1.ServerSpec{SnapshotCount: ptr.To(int64(1000 + round))}
 				})
 			})
 			By(fmt.Sprintf("round %d: %s", round, what))
-			f.dropUnused()
+			f.deleteUnusedPVCs()
 			f.awaitReady()
-			Eventually(func() string { return f.missingOf(log.bodies()) }).WithTimeout(patience).Should(BeEmpty(), what)
+			Eventually(func() string { return f.findDrift(log.bodies()) }).WithTimeout(waitTimeout).Should(BeEmpty(), what)
 			for object, count := range log.changes() {
-				Expect(count).To(BeNumerically("<=", mostChanges), "%s was changed %d times after: %s", object, count, what)
+				Expect(count).To(BeNumerically("<=", maxOperatorWrites), "%s was changed %d times after: %s", object, count, what)
 			}
 		}
 		log.reset()
-		looks := log.looks()
-		Eventually(log.looks).WithTimeout(patience).Should(BeNumerically(">=", looks+3))
+		reconcileCount := log.reconcileCount()
+		Eventually(log.reconcileCount).WithTimeout(waitTimeout).Should(BeNumerically(">=", reconcileCount+3))
 		Expect(log.counts()).To(BeEmpty(), "the operator keeps writing")
 	}, NodeTimeout(10*time.Minute))
 
 	It("changes any field of any Secret, and members keep their certificates", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		log := f.startLogged()
+		log := f.startOperatorWithApplyLog()
 		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
 		f.awaitReady()
-		w := newWriter(f)
+		w := newFieldMutator(f)
 		w.secrets = true
-		for round := range *othersRounds / 2 {
+		for round := range *mutatorRounds / 2 {
 			log.reset()
-			what := w.beside(func() {
+			what := w.writeAround(func() {
 				f.edit(func(c *v1alpha1.MetaStoreCluster) {
 					c.Spec.Server = &v1alpha1.ServerSpec{SnapshotCount: ptr.To(int64(1000 + round))}
 				})
 			})
 			By(fmt.Sprintf("round %d: %s", round, what))
 			f.awaitReady()
-			Eventually(func() string { return f.missingOf(log.bodies()) }).WithTimeout(patience).Should(BeEmpty(), what)
+			Eventually(func() string { return f.findDrift(log.bodies()) }).WithTimeout(waitTimeout).Should(BeEmpty(), what)
 			for object, count := range log.changes() {
-				Expect(count).To(BeNumerically("<=", mostChanges), "%s was changed %d times after: %s", object, count, what)
+				Expect(count).To(BeNumerically("<=", maxOperatorWrites), "%s was changed %d times after: %s", object, count, what)
 			}
 		}
 	}, NodeTimeout(10*time.Minute))
 
 	It("sets fields that are mutually exclusive with the operator's", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		log := f.startLogged()
+		log := f.startOperatorWithApplyLog()
 		f.create(1)
 		f.awaitReady()
 		for _, c := range []struct {
@@ -112,7 +112,7 @@ var _ = Describe("A competing writer", func() {
 			o.SetNamespace(f.namespace)
 			o.SetName(c.name)
 			Expect(kube.Patch(ctx, o, client.RawPatch("application/strategic-merge-patch+json", []byte(c.patch)), client.FieldOwner("kubectl-edit"))).To(Succeed())
-			Eventually(func() string { return f.missingOf(log.bodies()) }).WithTimeout(patience).Should(BeEmpty())
+			Eventually(func() string { return f.findDrift(log.bodies()) }).WithTimeout(waitTimeout).Should(BeEmpty())
 			f.awaitReady()
 		}
 		f.scale(3)
@@ -124,11 +124,11 @@ var _ = Describe("A competing writer", func() {
 		f.startOperator()
 		f.create(1, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/own" }) // the tag is derived from the running version
 		f.awaitReady()
-		image, pods := f.set().Spec.Template.Spec.Containers[0].Image, podUIDs(f)
-		change(ctx, f.set(), func(s *appsv1.StatefulSet) {
+		image, pods := f.statefulSet().Spec.Template.Spec.Containers[0].Image, podUIDs(f)
+		patchObject(ctx, f.statefulSet(), func(s *appsv1.StatefulSet) {
 			s.Spec.Template.Spec.Containers[0].Image = "registry.test/other:9"
 		}, client.FieldOwner("kubectl-set"))
-		Eventually(func() string { return f.set().Spec.Template.Spec.Containers[0].Image }).WithTimeout(patience).Should(Equal(image))
+		Eventually(func() string { return f.statefulSet().Spec.Template.Spec.Containers[0].Image }).WithTimeout(waitTimeout).Should(Equal(image))
 		f.awaitReady()
 		Expect(podUIDs(f)).To(Equal(pods))
 	})
@@ -155,9 +155,9 @@ var _ = Describe("A competing writer", func() {
 				_ = kube.Patch(ctx, o, client.RawPatch("application/merge-patch+json", []byte(`{"metadata":{"labels":{"app.kubernetes.io/part-of":"mine"}}}`)), client.FieldOwner("fighter"))
 			}
 		}()
-		f.awaitStalled(plan.ReasonContested, "fighter keeps reverting metadata.labels.app.kubernetes.io/part-of of Service/x; stop that")
+		f.awaitStalled(plan.ReasonObjectContested, "fighter keeps reverting metadata.labels.app.kubernetes.io/part-of of Service/x; stop that")
 		f.scale(3)
-		Eventually(func() int32 { return f.cluster().Status.ReadyReplicas }).WithTimeout(patience).Should(BeEquivalentTo(3))
+		Eventually(func() int32 { return f.cluster().Status.ReadyReplicas }).WithTimeout(waitTimeout).Should(BeEquivalentTo(3))
 		close(stop)
 		<-ended
 		f.awaitReady()
@@ -166,18 +166,18 @@ var _ = Describe("A competing writer", func() {
 
 // deleteUnusedPVCs waits until the StatefulSet is back at its size, then deletes the PVCs that a larger size
 // created. The operator never deletes a PVC without knowing whose data it holds.
-func (f *fixture) dropUnused() {
+func (f *fixture) deleteUnusedPVCs() {
 	GinkgoHelper()
 	Eventually(func(g Gomega) {
 		set := &appsv1.StatefulSet{}
 		g.Expect(kube.Get(f.ctx, f.key(), set)).To(Succeed())
 		g.Expect(*set.Spec.Replicas).To(Equal(f.cluster().Spec.Replicas))
 		g.Expect(f.pods()).To(HaveLen(int(f.cluster().Spec.Replicas)))
-	}).WithTimeout(patience).Should(Succeed())
-	for name, claim := range f.claims() {
+	}).WithTimeout(waitTimeout).Should(Succeed())
+	for name, pvc := range f.pvcs() {
 		if ordinal, _ := resources.Ordinal(resources.DataVolume+"-"+f.name, name); ordinal >= int(f.cluster().Spec.Replicas) {
-			Expect(claim.Annotations).NotTo(HaveKey(annotationMember))
-			Expect(kube.Delete(f.ctx, &claim)).To(Succeed())
+			Expect(pvc.Annotations).NotTo(HaveKey(annotationMember))
+			Expect(kube.Delete(f.ctx, &pvc)).To(Succeed())
 		}
 	}
 }
@@ -191,7 +191,7 @@ var (
 )
 
 // fieldMutator makes random changes, each to a single field of an object.
-type writer struct {
+type fieldMutator struct {
 	f      *fixture
 	random *rand.Rand
 	// secrets restricts the changes to Secrets.
@@ -199,13 +199,13 @@ type writer struct {
 }
 
 // newFieldMutator creates a fieldMutator and reports the seed that reproduces its changes.
-func newWriter(f *fixture) *writer {
-	seed := *othersSeed
+func newFieldMutator(f *fixture) *fieldMutator {
+	seed := *mutatorSeed
 	if seed == 0 {
 		seed = uint64(time.Now().UnixNano())
 	}
 	AddReportEntry("seed", fmt.Sprintf("-others.seed=%d", seed), ReportEntryVisibilityAlways)
-	return &writer{f: f, random: rand.New(rand.NewPCG(seed, 1))}
+	return &fieldMutator{f: f, random: rand.New(rand.NewPCG(seed, 1))}
 }
 
 type ownedObject struct {
@@ -214,7 +214,7 @@ type ownedObject struct {
 }
 
 // objects returns the objects that the cluster owns.
-func (w *writer) objects() []*unstructured.Unstructured {
+func (w *fieldMutator) objects() []*unstructured.Unstructured {
 	all := []ownedObject{
 		{statefulSetKind, "x"}, {statefulSetKind, "x"}, {statefulSetKind, "x"}, // weighted, because it has most of the fields
 		{serviceKind, "x"}, {serviceKind, "x-peers"}, {schema.GroupVersionKind{Version: "v1", Kind: "ConfigMap"}, "x-members"},
@@ -235,7 +235,7 @@ func (w *writer) objects() []*unstructured.Unstructured {
 }
 
 // writeAround writes either before the spec change, or while the operator applies that change.
-func (w *writer) beside(change func()) string {
+func (w *fieldMutator) writeAround(change func()) string {
 	GinkgoHelper()
 	if w.random.IntN(2) == 0 {
 		defer change()
@@ -247,7 +247,7 @@ func (w *writer) beside(change func()) string {
 }
 
 // write tries changes until the API server accepts one, and returns its description.
-func (w *writer) write() string {
+func (w *fieldMutator) write() string {
 	GinkgoHelper()
 	for {
 		all := w.objects()
@@ -270,7 +270,7 @@ func (w *writer) write() string {
 			where = "immutable"
 			o.Object["immutable"] = true
 		}
-		Expect(unstructured.SetNestedField(o.Object, w.change(value, &where), part...)).To(Succeed())
+		Expect(unstructured.SetNestedField(o.Object, w.mutate(value, &where), part...)).To(Succeed())
 		how := "update"
 		if w.random.IntN(4) == 0 {
 			how = "apply"
@@ -289,7 +289,7 @@ func (w *writer) write() string {
 
 // mutate changes a random part of value and returns the result. It appends a description of the change to
 // where.
-func (w *writer) change(value any, where *string) any {
+func (w *fieldMutator) mutate(value any, where *string) any {
 	switch v := value.(type) {
 	case map[string]any:
 		if len(v) == 0 {
@@ -306,7 +306,7 @@ func (w *writer) change(value any, where *string) any {
 			v[name+"-other"] = v[name]
 		default:
 			*where += "." + name
-			v[name] = w.change(v[name], where)
+			v[name] = w.mutate(v[name], where)
 		}
 		return v
 	case []any:
@@ -324,21 +324,21 @@ func (w *writer) change(value any, where *string) any {
 			if fields, ok := more.(map[string]any); ok {
 				for _, key := range []string{"name", "mountPath", "containerPort", "port", "topologyKey"} {
 					if fields[key] != nil {
-						fields[key] = w.other(fields[key])
+						fields[key] = w.differentValue(fields[key])
 					}
 				}
 			}
 			return slices.Insert(v, w.random.IntN(len(v)+1), more)
 		}
 		*where += fmt.Sprintf(".%d", i)
-		v[i] = w.change(v[i], where)
+		v[i] = w.mutate(v[i], where)
 		return v
 	}
 	*where += fmt.Sprintf(" is not %v", value)
-	return w.other(value)
+	return w.differentValue(value)
 }
 
-func (w *writer) other(value any) any {
+func (w *fieldMutator) differentValue(value any) any {
 	switch v := value.(type) {
 	case string:
 		if w.secrets && w.random.IntN(2) == 0 {
@@ -355,7 +355,7 @@ func (w *writer) other(value any) any {
 
 // findDrift describes an applied field that has a different value in the API server, or returns "" if there
 // is none.
-func (f *fixture) missingOf(bodies map[string][]byte) string {
+func (f *fixture) findDrift(bodies map[string][]byte) string {
 	GinkgoHelper()
 	for object, body := range bodies {
 		var wanted map[string]any
@@ -375,7 +375,7 @@ func (f *fixture) missingOf(bodies map[string][]byte) string {
 		Expect(err).NotTo(HaveOccurred())
 		var has any
 		Expect(json.Unmarshal(text, &has)).To(Succeed())
-		if what := missing(has, wanted); what != "" {
+		if what := findMissing(has, wanted); what != "" {
 			return object + what
 		}
 	}
@@ -383,19 +383,19 @@ func (f *fixture) missingOf(bodies map[string][]byte) string {
 }
 
 // findMissing describes a part of wanted that is not in live. List items may be in any order.
-func missing(live, wanted any) string {
+func findMissing(live, wanted any) string {
 	switch w := wanted.(type) {
 	case map[string]any:
 		l, _ := live.(map[string]any)
 		for name, value := range w {
-			if what := missing(l[name], value); what != "" {
+			if what := findMissing(l[name], value); what != "" {
 				return "." + name + what
 			}
 		}
 	case []any:
 		l, _ := live.([]any)
 		for i, value := range w {
-			if !slices.ContainsFunc(l, func(item any) bool { return missing(item, value) == "" }) {
+			if !slices.ContainsFunc(l, func(item any) bool { return findMissing(item, value) == "" }) {
 				return fmt.Sprintf(".%d is not there as it should be", i)
 			}
 		}

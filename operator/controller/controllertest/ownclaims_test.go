@@ -20,20 +20,20 @@ import (
 )
 
 // createPVCs creates PVCs as a user would, and returns their UIDs.
-func (f *fixture) makeClaims(labels map[string]string, names ...string) map[string]types.UID {
-	made := map[string]types.UID{}
+func (f *fixture) createPVCs(labels map[string]string, names ...string) map[string]types.UID {
+	created := map[string]types.UID{}
 	for _, name := range names {
-		claim := &corev1.PersistentVolumeClaim{
+		pvc := &corev1.PersistentVolumeClaim{
 			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: name, Labels: labels},
 			Spec: corev1.PersistentVolumeClaimSpec{
 				StorageClassName: ptr.To("grows"), AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
 				Resources: corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}},
 			},
 		}
-		Expect(kube.Create(f.ctx, claim)).To(Succeed())
-		made[name] = claim.UID
+		Expect(kube.Create(f.ctx, pvc)).To(Succeed())
+		created[name] = pvc.UID
 	}
-	return made
+	return created
 }
 
 var _ = Describe("A PVC that a user creates before the cluster", func() {
@@ -42,45 +42,45 @@ var _ = Describe("A PVC that a user creates before the cluster", func() {
 
 	It("belongs to its member even without a pod, regardless of its labels", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		made := f.makeClaims(chart, "data-x-0", "data-x-2")
-		maps.Copy(made, f.makeClaims(nil, "data-x-1"))
-		f.reads(artifact{})
+		created := f.createPVCs(chart, "data-x-0", "data-x-2")
+		maps.Copy(created, f.createPVCs(nil, "data-x-1"))
+		f.useArtifact(fakeArtifact{})
 		f.startOperator()
 		f.create(3)
 		f.awaitReady()
-		ids, before := f.ids(), len(f.fake.Changes())
+		ids, before := f.memberIDs(), len(f.fake.Changes())
 
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = true })
 		f.awaitReason(plan.ReasonHibernated)
 		Expect(f.pods()).To(BeEmpty())
-		Expect(f.claims()).To(HaveLen(3))
+		Expect(f.pvcs()).To(HaveLen(3))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = false })
 		f.awaitReady()
-		Expect(f.ids()).To(Equal(ids))
+		Expect(f.memberIDs()).To(Equal(ids))
 		Expect(f.fake.Changes()[before:]).To(BeEmpty())
-		for name, uid := range made {
-			Expect(f.claims()[name].UID).To(Equal(uid))
+		for name, uid := range created {
+			Expect(f.pvcs()[name].UID).To(Equal(uid))
 		}
 
-		f.restore(v1alpha1.RestoreInPlace)
+		f.createRestore(v1alpha1.RestoreInPlace)
 		f.awaitRestore(v1alpha1.ConditionComplete)
 		f.awaitReady()
-		Expect(f.claims()["data-x-0"].Annotations[annotationRequests]).To(HavePrefix("restore/r/"))
+		Expect(f.pvcs()["data-x-0"].Annotations[annotationRequests]).To(HavePrefix("restore/r/"))
 	})
 
 	It("is cleaned up when a hibernated cluster resumes with fewer members, and the operator created the first PVC", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		f.makeClaims(chart, "data-x-1", "data-x-2")
+		f.createPVCs(chart, "data-x-1", "data-x-2")
 		f.startOperator()
 		f.create(3)
 		f.awaitReady()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = true })
 		f.awaitReason(plan.ReasonHibernated)
-		Eventually(f.pods).WithTimeout(patience).Should(BeEmpty())
+		Eventually(f.pods).WithTimeout(waitTimeout).Should(BeEmpty())
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated, c.Spec.Replicas = false, 1 })
 		f.awaitReady()
 		Expect(f.pods()).To(HaveLen(1))
-		Eventually(f.claims).WithTimeout(patience).Should(HaveLen(1))
+		Eventually(f.pvcs).WithTimeout(waitTimeout).Should(HaveLen(1))
 	})
 
 	It("is not looked up repeatedly while a hibernated cluster has all its PVCs", func(ctx SpecContext) {
@@ -91,49 +91,49 @@ var _ = Describe("A PVC that a user creates before the cluster", func() {
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = true })
 		f.awaitReason(plan.ReasonHibernated)
 		stop()
-		var looked []string
+		var fetched []string
 		live := interceptor.NewClient(kube, interceptor.Funcs{
 			Get: func(ctx context.Context, c client.WithWatch, key client.ObjectKey, o client.Object, opts ...client.GetOption) error {
 				if _, ok := o.(*corev1.PersistentVolumeClaim); ok {
-					looked = append(looked, key.Name)
+					fetched = append(fetched, key.Name)
 				}
 				return c.Get(ctx, key, o, opts...)
 			},
 		})
 		_, err := f.reconciler(kube, live, f.fake).Reconcile(ctx, request(f))
 		Expect(err).NotTo(HaveOccurred())
-		Expect(looked).To(BeEmpty())
+		Expect(fetched).To(BeEmpty())
 	})
 
 	It("loses its backup finalizer once its cluster is gone", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		f.makeClaims(chart, "data-x-0")
+		f.createPVCs(chart, "data-x-0")
 		stop := f.startOperator()
 		f.create(1, func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.DeletionPolicy = v1alpha1.DeletionBackup
-			c.Spec.DeletionBackup = &v1alpha1.BackupSettings{Destination: f.volumeOf("backups")}
+			c.Spec.DeletionBackup = &v1alpha1.BackupSettings{Destination: f.createBackupPVC("backups")}
 		})
 		f.awaitReady()
-		Expect(f.claims()["data-x-0"].Finalizers).To(ContainElement(v1alpha1.FinalizerBackup))
+		Expect(f.pvcs()["data-x-0"].Finalizers).To(ContainElement(v1alpha1.FinalizerBackup))
 		stop()
-		change(ctx, f.cluster(), func(c *v1alpha1.MetaStoreCluster) { c.Finalizers = nil })
+		patchObject(ctx, f.cluster(), func(c *v1alpha1.MetaStoreCluster) { c.Finalizers = nil })
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
 		Eventually(func() []string {
 			_, err := f.reconciler(kube, kube, f.fake).Reconcile(ctx, request(f))
 			Expect(err).NotTo(HaveOccurred())
-			return f.claims()["data-x-0"].Finalizers
-		}).WithTimeout(patience).ShouldNot(ContainElement(v1alpha1.FinalizerBackup))
+			return f.pvcs()["data-x-0"].Finalizers
+		}).WithTimeout(waitTimeout).ShouldNot(ContainElement(v1alpha1.FinalizerBackup))
 	})
 
 	It("is kept when a cluster that never used it is deleted", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		made := f.makeClaims(chart, "data-x-0")
+		created := f.createPVCs(chart, "data-x-0")
 		f.startOperator()
-		f.create(1, beginsWith("never"), func(c *v1alpha1.MetaStoreCluster) { c.Spec.DeletionPolicy = v1alpha1.DeletionDelete })
+		f.create(1, bootstrapFrom("never"), func(c *v1alpha1.MetaStoreCluster) { c.Spec.DeletionPolicy = v1alpha1.DeletionDelete })
 		f.awaitReason(plan.ReasonAwaitingRestore)
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
-		Eventually(f.left).WithTimeout(patience).Should(BeEmpty())
-		Consistently(func() types.UID { return f.claims()["data-x-0"].UID }).WithTimeout(2 * time.Second).Should(Equal(made["data-x-0"]))
-		Expect(f.claims()["data-x-0"].OwnerReferences).To(BeEmpty())
+		Eventually(f.leftoverObjects).WithTimeout(waitTimeout).Should(BeEmpty())
+		Consistently(func() types.UID { return f.pvcs()["data-x-0"].UID }).WithTimeout(2 * time.Second).Should(Equal(created["data-x-0"]))
+		Expect(f.pvcs()["data-x-0"].OwnerReferences).To(BeEmpty())
 	})
 })

@@ -17,18 +17,18 @@ var _ = Describe("On OpenShift, the operator", func() {
 		f.awaitReady()
 		pods := podUIDs(f)
 		stop()
-		f.users = resources.UsersOfNamespace
+		f.users = resources.PlatformAssignsUIDs
 		f.startOperator()
 		Consistently(func() any { return podUIDs(f) }).WithTimeout(3 * time.Second).Should(Equal(pods))
-		Expect(f.set().Spec.Template.Spec.SecurityContext.RunAsUser).NotTo(BeNil())
+		Expect(f.statefulSet().Spec.Template.Spec.SecurityContext.RunAsUser).NotTo(BeNil())
 	})
 
 	It("lets the namespace assign the user ID of new members", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		f.users = resources.UsersOfNamespace
+		f.users = resources.PlatformAssignsUIDs
 		f.startOperator()
 		f.create(1)
 		f.awaitReady()
-		Expect(f.set().Spec.Template.Spec.SecurityContext.RunAsUser).To(BeNil())
+		Expect(f.statefulSet().Spec.Template.Spec.SecurityContext.RunAsUser).To(BeNil())
 	})
 })

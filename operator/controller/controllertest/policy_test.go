@@ -54,33 +54,33 @@ var _ = Describe("A cluster's policy", func() {
 			c.Spec.Server = &v1alpha1.ServerSpec{QuotaBackendBytes: ptr.To(resource.MustParse("512Mi"))}
 			c.Spec.Hibernated = true
 		})
-		Eventually(f.pods).WithTimeout(patience).Should(BeEmpty())
-		Eventually(f.condition).WithArguments(v1alpha1.ConditionConfigValid).WithTimeout(patience).Should(HavePrefix("False"))
+		Eventually(f.pods).WithTimeout(waitTimeout).Should(BeEmpty())
+		Eventually(f.condition).WithArguments(v1alpha1.ConditionConfigValid).WithTimeout(waitTimeout).Should(HavePrefix("False"))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = false })
-		Eventually(f.pods).WithTimeout(patience).Should(HaveKey("x-0"))
+		Eventually(f.pods).WithTimeout(waitTimeout).Should(HaveKey("x-0"))
 		Expect(f.pods()["x-0"].Spec.Containers[0].Resources).To(Equal(before.Spec.Containers[0].Resources))
 	})
 
-	It("deletes the volumes with the cluster only if the deletion policy is Delete", mainPath, func(ctx SpecContext) {
+	It("deletes the volumes with the cluster only if the deletion policy is Delete", happyPath, func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
-		f.create(1, deletesVolumes)
+		f.create(1, withVolumeDeletion)
 		f.awaitReady()
 		Expect(f.cluster().Finalizers).To(ContainElement(v1alpha1.FinalizerBackup))
 		Expect(volumeOwners(f)).To(BeEmpty(), "foreground deletion would delete the volumes immediately")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.DeletionPolicy = v1alpha1.DeletionRetain })
-		Eventually(func() []string { return f.cluster().Finalizers }).WithTimeout(patience).Should(BeEmpty())
-		f.edit(deletesVolumes)
-		Eventually(func() []string { return f.cluster().Finalizers }).WithTimeout(patience).ShouldNot(BeEmpty())
+		Eventually(func() []string { return f.cluster().Finalizers }).WithTimeout(waitTimeout).Should(BeEmpty())
+		f.edit(withVolumeDeletion)
+		Eventually(func() []string { return f.cluster().Finalizers }).WithTimeout(waitTimeout).ShouldNot(BeEmpty())
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
-		Eventually(f.claims).WithTimeout(patience).Should(BeEmpty())
-		Eventually(f.left).WithTimeout(patience).Should(BeEmpty())
+		Eventually(f.pvcs).WithTimeout(waitTimeout).Should(BeEmpty())
+		Eventually(f.leftoverObjects).WithTimeout(waitTimeout).Should(BeEmpty())
 	})
 
 	DescribeTable("keeps the volumes if the latest deletion policy is Retain", func(ctx SpecContext, how metav1.DeletionPropagation) {
 		f.ctx = ctx
 		stop := f.startOperator()
-		f.create(1, deletesVolumes)
+		f.create(1, withVolumeDeletion)
 		f.awaitReady()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Paused = true })
 		f.awaitReason(plan.ReasonPaused)
@@ -88,8 +88,8 @@ var _ = Describe("A cluster's policy", func() {
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.DeletionPolicy = v1alpha1.DeletionRetain })
 		Expect(kube.Delete(ctx, f.cluster(), client.PropagationPolicy(how))).To(Succeed())
 		f.startOperator()
-		Eventually(f.left).WithTimeout(patience).Should(BeEmpty())
-		Consistently(f.claims).WithTimeout(time.Second).Should(HaveKeyWithValue("data-x-0", HaveField("DeletionTimestamp", BeNil())))
+		Eventually(f.leftoverObjects).WithTimeout(waitTimeout).Should(BeEmpty())
+		Consistently(f.pvcs).WithTimeout(time.Second).Should(HaveKeyWithValue("data-x-0", HaveField("DeletionTimestamp", BeNil())))
 	},
 		Entry("in the background", metav1.DeletePropagationBackground),
 		Entry("in the foreground", metav1.DeletePropagationForeground),
@@ -98,11 +98,11 @@ var _ = Describe("A cluster's policy", func() {
 	It("keeps the volumes of pods that outlive the cluster", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
-		f.create(1, deletesVolumes)
+		f.create(1, withVolumeDeletion)
 		f.awaitReady()
 		Expect(kube.Delete(ctx, f.cluster(), client.PropagationPolicy(metav1.DeletePropagationOrphan))).To(Succeed())
-		f.untilClusterGone()
-		Consistently(f.claims).WithTimeout(time.Second).Should(HaveKeyWithValue("data-x-0", HaveField("DeletionTimestamp", BeNil())))
+		f.awaitClusterGone()
+		Consistently(f.pvcs).WithTimeout(time.Second).Should(HaveKeyWithValue("data-x-0", HaveField("DeletionTimestamp", BeNil())))
 		Expect(f.pods()).To(HaveKey("x-0"))
 	})
 
@@ -110,12 +110,12 @@ var _ = Describe("A cluster's policy", func() {
 		f.ctx = ctx
 		f.startOperator()
 		f.fake.Fail(func(string) error { return errors.New("no route to host") })
-		f.create(1, deletesVolumes, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = ptr.To("missing") })
-		Eventually(f.claims).WithTimeout(patience).Should(HaveLen(1))
+		f.create(1, withVolumeDeletion, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = ptr.To("missing") })
+		Eventually(f.pvcs).WithTimeout(waitTimeout).Should(HaveLen(1))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Paused = true })
 		Expect(kube.Delete(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: f.namespace}})).To(Succeed())
-		f.untilClusterGone()
-		Eventually(f.claims).WithTimeout(patience).Should(BeEmpty())
+		f.awaitClusterGone()
+		Eventually(f.pvcs).WithTimeout(waitTimeout).Should(BeEmpty())
 	})
 
 	It("waits minReadySeconds between restarts", func(ctx SpecContext) {
@@ -137,7 +137,7 @@ var _ = Describe("A cluster's policy", func() {
 			}
 			return ""
 		}
-		Eventually(reports.ResultChan()).WithTimeout(patience).WithPolling(time.Millisecond).Should(Receive(WithTransform(step, Equal("MinReadySeconds"))))
+		Eventually(reports.ResultChan()).WithTimeout(waitTimeout).WithPolling(time.Millisecond).Should(Receive(WithTransform(step, Equal("MinReadySeconds"))))
 		f.awaitReady()
 		var readyAt []time.Time
 		for _, p := range f.pods() {
@@ -150,18 +150,20 @@ var _ = Describe("A cluster's policy", func() {
 	})
 })
 
-func deletesVolumes(c *v1alpha1.MetaStoreCluster) { c.Spec.DeletionPolicy = v1alpha1.DeletionDelete }
+func withVolumeDeletion(c *v1alpha1.MetaStoreCluster) {
+	c.Spec.DeletionPolicy = v1alpha1.DeletionDelete
+}
 
 // awaitClusterGone waits until the MetaStoreCluster is deleted.
-func (f *fixture) untilClusterGone() {
+func (f *fixture) awaitClusterGone() {
 	GinkgoHelper()
 	Eventually(func() bool { return apierrors.IsNotFound(kube.Get(f.ctx, f.key(), &v1alpha1.MetaStoreCluster{})) }).
-		WithTimeout(patience).Should(BeTrue(), func() string { return fmt.Sprintf("%v", f.events.actions()) })
+		WithTimeout(waitTimeout).Should(BeTrue(), func() string { return fmt.Sprintf("%v", f.events.all()) })
 }
 
 // volumeOwners returns the owner references of the first member's PVC.
 func volumeOwners(f *fixture) []metav1.OwnerReference {
-	return f.claims()["data-x-0"].OwnerReferences
+	return f.pvcs()["data-x-0"].OwnerReferences
 }
 
 // awaitReason waits until the Ready condition has one of the given reasons.
@@ -174,7 +176,7 @@ func (f *fixture) awaitReason(reasons ...string) {
 			return ""
 		}
 		return ready.Reason
-	}).WithContext(f.ctx).WithTimeout(patience).Should(BeElementOf(reasons), func() string {
-		return "events " + strings.Join(f.events.actions(), "\n")
+	}).WithContext(f.ctx).WithTimeout(waitTimeout).Should(BeElementOf(reasons), func() string {
+		return "events " + strings.Join(f.events.all(), "\n")
 	})
 }

@@ -10,10 +10,10 @@ import (
 
 const (
 	// envSpecProcesses names the variable with the number of parallel Ginkgo processes.
-	processesWanted = "SPEC_PROCESSES"
+	envSpecProcesses = "SPEC_PROCESSES"
 	// envSpecDir names the variable with the working directory for those processes. Ginkgo starts them in the
 	// directory of the test binary, which go test builds elsewhere.
-	folderOfSpecs = "SPEC_FOLDER"
+	envSpecDir = "SPEC_FOLDER"
 )
 
 // runProcesses runs this test binary in parallel processes through the ginkgo CLI.
@@ -24,17 +24,17 @@ func runProcesses(t *testing.T, count, labelFilter string) {
 	}
 	// go test caches a result until a file that this process opened changes. It does not track the files of
 	// child processes, so this process opens them too.
-	for _, folder := range []string{definitions, filepath.Dir(roleFile)} {
-		if _, err := os.ReadDir(folder); err != nil {
+	for _, dir := range []string{crdDir, filepath.Dir(roleFile)} {
+		if _, err := os.ReadDir(dir); err != nil {
 			t.Fatal(err)
 		}
 	}
 	cmd := exec.CommandContext(t.Context(), "go", "run", "github.com/onsi/ginkgo/v2/ginkgo", "--no-color",
-		"--timeout="+timeForSpecs(t, 24*time.Hour).String(), "--procs="+count, "--label-filter="+labelFilter,
+		"--timeout="+suiteTimeout(t, 24*time.Hour).String(), "--procs="+count, "--label-filter="+labelFilter,
 		os.Args[0], "--", "-test.run=^Test(Soak)?Controller$")
 	// The API server spends much of its time in garbage collection, and memory is plentiful. With several
 	// processes, additional threads in each only spin while idle.
-	cmd.Env = append(os.Environ(), folderOfSpecs+"="+here, "GOGC=400", "GOMAXPROCS=1")
+	cmd.Env = append(os.Environ(), envSpecDir+"="+here, "GOGC=400", "GOMAXPROCS=1")
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("ginkgo: %v", err)
@@ -43,7 +43,7 @@ func runProcesses(t *testing.T, count, labelFilter string) {
 
 // suiteTimeout returns slightly less than the time left until go test's -timeout, so that Ginkgo can still
 // report a hanging spec and stop the API server. It returns fallback if there is no -timeout.
-func timeForSpecs(t *testing.T, fallback time.Duration) time.Duration {
+func suiteTimeout(t *testing.T, fallback time.Duration) time.Duration {
 	end, limited := t.Deadline()
 	if !limited {
 		return fallback

@@ -13,9 +13,9 @@ import (
 )
 
 var _ = Describe("A ResourceQuota", func() {
-	DescribeTable("is reported by a cluster whose next member it blocks", func(ctx SpecContext, name corev1.ResourceName, most, refused string) {
+	DescribeTable("is reported by a cluster whose next member it blocks", func(ctx SpecContext, name corev1.ResourceName, hardLimit, refused string) {
 		f := newFixture(ctx)
-		quota := f.limit(name, most, "0")
+		quota := f.createQuota(name, hardLimit, "0")
 		f.startOperator()
 		f.create(3)
 		f.awaitStalled(plan.ReasonPodForbidden, "pod x-1 could not be created: "+refused)
@@ -32,11 +32,11 @@ var _ = Describe("A ResourceQuota", func() {
 
 // createQuota creates a partly used ResourceQuota. The suite does not run the quota controller, which counts
 // existing objects; the API server only checks new ones.
-func (f *fixture) limit(name corev1.ResourceName, most, used string) *corev1.ResourceQuota {
+func (f *fixture) createQuota(name corev1.ResourceName, hardLimit, used string) *corev1.ResourceQuota {
 	GinkgoHelper()
 	quota := &corev1.ResourceQuota{
 		ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "limit"},
-		Spec:       corev1.ResourceQuotaSpec{Hard: corev1.ResourceList{name: resource.MustParse(most)}},
+		Spec:       corev1.ResourceQuotaSpec{Hard: corev1.ResourceList{name: resource.MustParse(hardLimit)}},
 	}
 	Expect(kube.Create(f.ctx, quota)).To(Succeed())
 	quota.Status = corev1.ResourceQuotaStatus{Hard: quota.Spec.Hard, Used: corev1.ResourceList{name: resource.MustParse(used)}}

@@ -25,7 +25,7 @@ func awaitDeleted(ctx context.Context, o client.Object) {
 	GinkgoHelper()
 	Eventually(func() error {
 		return kube.Get(ctx, client.ObjectKeyFromObject(o), o.DeepCopyObject().(client.Object))
-	}).WithTimeout(patience).Should(MatchError(apierrors.IsNotFound, "IsNotFound"), "%T %s still exists", o, o.GetName())
+	}).WithTimeout(waitTimeout).Should(MatchError(apierrors.IsNotFound, "IsNotFound"), "%T %s still exists", o, o.GetName())
 }
 
 var _ = Describe("A cluster that is deleted while its first member starts", func() {
@@ -40,22 +40,22 @@ var _ = Describe("A cluster that is deleted while its first member starts", func
 			return nil
 		})
 		f.create(1)
-		Eventually(func() bool { return f.fake.Ready("x-0") }).WithTimeout(patience).Should(BeTrue())
+		Eventually(func() bool { return f.fake.Ready("x-0") }).WithTimeout(waitTimeout).Should(BeTrue())
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
-		Eventually(f.left).WithTimeout(patience).Should(BeEmpty())
-		claim := f.claims()["data-x-0"]
-		Expect(claim.Annotations).NotTo(HaveKey(annotationMember))
-		Expect(claim.Annotations).To(HaveKey(annotationToken))
+		Eventually(f.leftoverObjects).WithTimeout(waitTimeout).Should(BeEmpty())
+		pvc := f.pvcs()["data-x-0"]
+		Expect(pvc.Annotations).NotTo(HaveKey(annotationMember))
+		Expect(pvc.Annotations).To(HaveKey(annotationToken))
 		if !recorded { // as on PVCs from earlier versions
-			base := claim.DeepCopy()
-			delete(claim.Annotations, annotationToken)
-			Expect(kube.Patch(ctx, &claim, client.MergeFrom(base))).To(Succeed())
-			Eventually(time.Now).WithTimeout(patience).Should(BeTemporally(">=", claim.CreationTimestamp.Add(time.Second)), "timestamps have a resolution of one second")
+			base := pvc.DeepCopy()
+			delete(pvc.Annotations, annotationToken)
+			Expect(kube.Patch(ctx, &pvc, client.MergeFrom(base))).To(Succeed())
+			Eventually(time.Now).WithTimeout(waitTimeout).Should(BeTemporally(">=", pvc.CreationTimestamp.Add(time.Second)), "timestamps have a resolution of one second")
 		}
 		f.fake.Fail(nil)
 		f.create(1)
 		f.awaitReady()
-		Expect(f.claims()["data-x-0"].UID).To(Equal(claim.UID))
+		Expect(f.pvcs()["data-x-0"].UID).To(Equal(pvc.UID))
 		Expect(f.cluster().Status.ClusterID).To(Equal(formatID(f.fake.ClusterID())))
 		f.scale(3)
 		f.awaitReady()
@@ -69,23 +69,23 @@ var _ = Describe("A cluster that is recreated while its old volumes are being de
 	It("waits for the deletion, and bootstraps on new volumes", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
-		f.create(1, deletesVolumes)
+		f.create(1, withVolumeDeletion)
 		f.awaitReady()
 		pod := f.pods()["x-0"]
 		f.kubelet.hold(&pod, true)
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
-		f.untilClusterGone()
-		f.create(1, deletesVolumes)
+		f.awaitClusterGone()
+		f.create(1, withVolumeDeletion)
 		f.awaitReason("EarlierCluster")
 		f.kubelet.hold(&pod, false)
 		settings := &corev1.ConfigMap{}
 		Eventually(func(g Gomega) {
-			g.Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: resources.MembersName(f.name)}, settings)).To(Succeed())
+			g.Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: resources.ConfigMapName(f.name)}, settings)).To(Succeed())
 			g.Expect(metav1.IsControlledBy(settings, f.cluster())).To(BeTrue())
-		}).WithTimeout(patience).Should(Succeed())
+		}).WithTimeout(waitTimeout).Should(Succeed())
 		Expect(settings.Data["x-0.yaml"]).To(ContainSubstring("initial-cluster-state: new"))
-		Eventually(f.pods).WithTimeout(patience).Should(HaveKey("x-0"))
-		Expect(f.claims()["data-x-0"].Annotations).NotTo(HaveKey(annotationMember))
+		Eventually(f.pods).WithTimeout(waitTimeout).Should(HaveKey("x-0"))
+		Expect(f.pvcs()["data-x-0"].Annotations).NotTo(HaveKey(annotationMember))
 	})
 })
 
@@ -93,14 +93,14 @@ var _ = Describe("The CA Secret", func() {
 	It("lives as long as the PVCs", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
-		f.create(1, closed)
+		f.create(1, withMutualTLS)
 		f.awaitReady()
 		ca, mounted := f.secret("x-ca"), f.secret("x-tls")
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
-		Eventually(f.left).WithTimeout(patience).Should(BeEmpty())
+		Eventually(f.leftoverObjects).WithTimeout(waitTimeout).Should(BeEmpty())
 		awaitDeleted(ctx, mounted)
 
-		f.create(1, closed, deletesVolumes)
+		f.create(1, withMutualTLS, withVolumeDeletion)
 		f.awaitReady()
 		Expect(f.secret("x-tls").Data["client-ca.crt"]).To(Equal(mounted.Data["client-ca.crt"]))
 		Expect(metav1.IsControlledBy(f.secret("x-ca"), f.cluster())).To(BeTrue(), "the CA would be lost with the last PVC of a running cluster")

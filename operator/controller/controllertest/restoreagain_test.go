@@ -13,23 +13,23 @@ import (
 var _ = Describe("A completed in-place restore", func() {
 	It("is not repeated when all objects are recreated", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		f.reads(artifact{})
+		f.useArtifact(fakeArtifact{})
 		f.startOperator()
 		f.create(1)
 		f.awaitReady()
-		f.restore(v1alpha1.RestoreInPlace)
+		f.createRestore(v1alpha1.RestoreInPlace)
 		f.awaitRestore(v1alpha1.ConditionComplete)
 		f.awaitReady()
-		for name, claim := range f.claims() {
-			Expect(claim.Annotations[annotationRequests]).To(HavePrefix("restore/r/"), name)
+		for name, pvc := range f.pvcs() {
+			Expect(pvc.Annotations[annotationRequests]).To(HavePrefix("restore/r/"), name)
 		}
 		before, id := len(f.fake.Changes()), f.cluster().Status.ClusterID
 
-		Expect(kube.Delete(ctx, f.restored())).To(Succeed())
+		Expect(kube.Delete(ctx, f.getRestore())).To(Succeed())
 		f.awaitNoRestore()
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
-		Eventually(f.left).WithTimeout(patience).Should(BeEmpty())
-		f.restore(v1alpha1.RestoreInPlace, func(s *v1alpha1.MetaStoreRestoreSpec) {
+		Eventually(f.leftoverObjects).WithTimeout(waitTimeout).Should(BeEmpty())
+		f.createRestore(v1alpha1.RestoreInPlace, func(s *v1alpha1.MetaStoreRestoreSpec) {
 			s.AllowForeignCluster = new(bool)
 			*s.AllowForeignCluster = true
 		})
@@ -42,7 +42,7 @@ var _ = Describe("A completed in-place restore", func() {
 
 	It("does not start before a recreated cluster has reported its status", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		f.reads(artifact{})
+		f.useArtifact(fakeArtifact{})
 		stop := f.startOperator()
 		f.create(1)
 		f.awaitReady()
@@ -52,44 +52,44 @@ var _ = Describe("A completed in-place restore", func() {
 		lost := base.DeepCopy()
 		lost.Status = v1alpha1.MetaStoreClusterStatus{Conditions: base.Status.Conditions}
 		Expect(kube.Status().Patch(ctx, lost, client.MergeFrom(base))).To(Succeed())
-		f.restore(v1alpha1.RestoreInPlace)
+		f.createRestore(v1alpha1.RestoreInPlace)
 		for range 5 {
-			f.passRestore()
+			f.reconcileRestoreAndCrash()
 		}
-		Expect(f.restored().Status.Conditions).To(ContainElement(HaveField("Reason", "ClusterUnknown")))
+		Expect(f.getRestore().Status.Conditions).To(ContainElement(HaveField("Reason", "ClusterUnknown")))
 		Expect(f.jobs()).To(BeEmpty())
-		f.passUntilRestored()
+		f.reconcileUntilRestored()
 	})
 })
 
 var _ = Describe("A completed restore into a new cluster", func() {
 	It("is not repeated when all objects are recreated, and the cluster keeps its data", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		f.reads(artifact{})
+		f.useArtifact(fakeArtifact{})
 		stop := f.startOperator()
-		f.restore(v1alpha1.RestoreNewCluster)
-		f.create(1, beginsWith("r"))
+		f.createRestore(v1alpha1.RestoreNewCluster)
+		f.create(1, bootstrapFrom("r"))
 		f.awaitRestore(v1alpha1.ConditionComplete)
 		f.awaitReady()
 
 		By("recording the restore on the PVC again if an older operator has not done so")
-		recorded := func() string { return f.claims()["data-x-0"].Annotations[annotationRequests] }
+		recorded := func() string { return f.pvcs()["data-x-0"].Annotations[annotationRequests] }
 		Expect(recorded()).To(HavePrefix("restore/r/"))
 		stop()
-		claim := f.claims()["data-x-0"]
-		change(ctx, &claim, func(c *corev1.PersistentVolumeClaim) { delete(c.Annotations, annotationRequests) })
+		pvc := f.pvcs()["data-x-0"]
+		patchObject(ctx, &pvc, func(c *corev1.PersistentVolumeClaim) { delete(c.Annotations, annotationRequests) })
 		f.startOperator()
-		Eventually(recorded).WithTimeout(patience).Should(HavePrefix("restore/r/"))
+		Eventually(recorded).WithTimeout(waitTimeout).Should(HavePrefix("restore/r/"))
 
 		By("recreating all objects")
 		before, id := len(f.fake.Changes()), f.cluster().Status.ClusterID
 
-		Expect(kube.Delete(ctx, f.restored())).To(Succeed())
+		Expect(kube.Delete(ctx, f.getRestore())).To(Succeed())
 		f.awaitNoRestore()
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
-		Eventually(f.left).WithTimeout(patience).Should(BeEmpty())
-		f.restore(v1alpha1.RestoreNewCluster)
-		f.create(1, beginsWith("r"))
+		Eventually(f.leftoverObjects).WithTimeout(waitTimeout).Should(BeEmpty())
+		f.createRestore(v1alpha1.RestoreNewCluster)
+		f.create(1, bootstrapFrom("r"))
 		Expect(f.awaitRestore(v1alpha1.ConditionFailed).Reason).To(Equal("CarriedOut"))
 		f.awaitReady()
 		Expect(f.fake.Changes()[before:]).To(BeEmpty())
@@ -98,21 +98,21 @@ var _ = Describe("A completed restore into a new cluster", func() {
 
 	It("is repeated when its volumes are deleted with the cluster, once they are gone", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		f.reads(artifact{})
+		f.useArtifact(fakeArtifact{})
 		f.startOperator()
-		f.restore(v1alpha1.RestoreNewCluster)
-		f.create(1, beginsWith("r"), deletesVolumes)
+		f.createRestore(v1alpha1.RestoreNewCluster)
+		f.create(1, bootstrapFrom("r"), withVolumeDeletion)
 		f.awaitRestore(v1alpha1.ConditionComplete)
 		f.awaitReady()
 		pod := f.pods()["x-0"]
 		f.kubelet.hold(&pod, true)
-		Expect(kube.Delete(ctx, f.restored())).To(Succeed())
+		Expect(kube.Delete(ctx, f.getRestore())).To(Succeed())
 		f.awaitNoRestore()
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
-		f.untilClusterGone()
-		f.restore(v1alpha1.RestoreNewCluster)
-		f.create(1, beginsWith("r"), deletesVolumes)
-		Eventually(func() any { return f.restored().Status.Conditions }).WithTimeout(patience).Should(ContainElement(HaveField("Reason", "EarlierCluster")))
+		f.awaitClusterGone()
+		f.createRestore(v1alpha1.RestoreNewCluster)
+		f.create(1, bootstrapFrom("r"), withVolumeDeletion)
+		Eventually(func() any { return f.getRestore().Status.Conditions }).WithTimeout(waitTimeout).Should(ContainElement(HaveField("Reason", "EarlierCluster")))
 		f.kubelet.hold(&pod, false)
 		f.awaitRestore(v1alpha1.ConditionComplete)
 		f.awaitReady()

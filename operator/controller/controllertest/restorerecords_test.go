@@ -42,10 +42,10 @@ func (f *fixture) restoreRecords(c member.Credentials) member.RestoreRecords {
 
 // dropRestoreAnnotations leaves the PVCs as disaster recovery creates them: with the data, but without the
 // annotations that list completed restores.
-func (f *fixture) forgetRestores() {
+func (f *fixture) dropRestoreAnnotations() {
 	GinkgoHelper()
-	for _, claim := range f.claims() {
-		change(f.ctx, &claim, func(c *corev1.PersistentVolumeClaim) {
+	for _, pvc := range f.pvcs() {
+		patchObject(f.ctx, &pvc, func(c *corev1.PersistentVolumeClaim) {
 			delete(c.Annotations, "metastore.io/carried-out")
 			delete(c.Annotations, "metastore.io/keyspaces-restored")
 		})

@@ -53,7 +53,7 @@ var _ = Describe("An operator at scale", func() {
 func measure(ctx context.Context, fleet *fleet, command string) {
 	operator := startProcess(fleet, command)
 	defer operator.stop()
-	began := time.Now()
+	start := time.Now()
 	var started samples
 	Eventually(ctx, func(g Gomega) {
 		select {
@@ -65,34 +65,34 @@ func measure(ctx context.Context, fleet *fleet, command string) {
 		for controller, objects := range fleet.counts() {
 			g.Expect(started.sum(reconciles, controller)).To(BeNumerically(">=", objects), controller)
 		}
-	}).WithPolling(2 * time.Second).WithTimeout(scalePatience).Should(Succeed())
+	}).WithPolling(2 * time.Second).WithTimeout(scaleTimeout).Should(Succeed())
 	fmt.Printf("\n%s with %v\n", command, fleet.counts())
-	operator.report("start", nil, started, time.Since(began))
+	operator.report("start", nil, started, time.Since(start))
 
-	began = time.Now()
+	start = time.Now()
 	select {
 	case <-time.After(*scaleWindow):
 	case <-ctx.Done():
 	}
-	operator.report("steady", started, operator.scrape(ctx, Default), time.Since(began))
+	operator.report("steady", started, operator.scrape(ctx, Default), time.Since(start))
 	for _, f := range fleet.namespaces {
 		f.awaitAllReady(v1alpha1.KindMetaStoreKeyspace) // otherwise the measurement was of an unhealthy operator
 	}
 }
 
 // operatorProcess is an operator binary that runs with the operator's RBAC permissions.
-type process struct {
+type operatorProcess struct {
 	cmd     *exec.Cmd
 	metrics string
 	// exited is closed when the process has exited.
 	exited chan struct{}
 }
 
-func startProcess(fleet *fleet, command string, args ...string) *process {
+func startProcess(fleet *fleet, command string, args ...string) *operatorProcess {
 	GinkgoHelper()
 	config := filepath.Join(GinkgoT().TempDir(), "kubeconfig")
-	Expect(os.WriteFile(config, kubeconfig(shipped, shipped.BearerToken), 0o600)).To(Succeed())
-	p := &process{metrics: freeport.On("127.0.0.1"), exited: make(chan struct{})}
+	Expect(os.WriteFile(config, kubeconfig(operatorConfig, operatorConfig.BearerToken), 0o600)).To(Succeed())
+	p := &operatorProcess{metrics: freeport.On("127.0.0.1"), exited: make(chan struct{})}
 	args = append(args, "--metrics-bind-address="+p.metrics, "--health-probe-bind-address=0", "--cluster-domain=kube.test", "--log-level=warn",
 		"--member-timeout=30s") // on a busy machine, slow members must not look like failed ones
 	p.cmd = exec.Command("env", append(strings.Fields(command), args...)...)
@@ -106,12 +106,12 @@ func startProcess(fleet *fleet, command string, args ...string) *process {
 	return p
 }
 
-func (p *process) stop() {
+func (p *operatorProcess) stop() {
 	_ = p.cmd.Process.Kill() // it may have exited, which the spec has noticed
 	<-p.exited
 }
 
-func (p *process) scrape(ctx context.Context, g Gomega) samples {
+func (p *operatorProcess) scrape(ctx context.Context, g Gomega) samples {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.metrics+"/metrics", nil)
 	g.Expect(err).NotTo(HaveOccurred())
 	response, err := http.DefaultClient.Do(request)
@@ -124,7 +124,7 @@ func (p *process) scrape(ctx context.Context, g Gomega) samples {
 }
 
 // report prints the memory usage at the end of a phase, and the counter increases during it.
-func (p *process) report(phase string, from, to samples, took time.Duration) {
+func (p *operatorProcess) report(phase string, from, to samples, took time.Duration) {
 	const mib, requests = 1 << 20, "rest_client_requests_total"
 	gained := func(name, label string) float64 { return to.sum(name, label) - from.sum(name, label) }
 	fmt.Printf("%-6s %4.0f s: live heap %.0f MiB, RSS %.0f MiB, peak RSS %.0f MiB, %.1f s of CPU, %.0f MiB allocated\n", phase, took.Seconds(),
@@ -136,7 +136,7 @@ func (p *process) report(phase string, from, to samples, took time.Duration) {
 }
 
 // peakBytes is the highest RSS since the process started.
-func (p *process) peakBytes() float64 {
+func (p *operatorProcess) peakBytes() float64 {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
 	Expect(err).NotTo(HaveOccurred())
 	_, peak, _ := strings.Cut(string(status), "VmHWM:")

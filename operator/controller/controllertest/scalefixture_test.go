@@ -26,7 +26,7 @@ const (
 	backupsPerKeyspace   = 7
 	parallelNamespaces   = 3
 	// scaleTimeout is how long a phase may take on a busy machine.
-	scalePatience = 30 * time.Minute
+	scaleTimeout = 30 * time.Minute
 
 	scaleCluster = `{apiVersion: metastore.io/v1alpha1, kind: MetaStoreCluster, metadata: {name: %s}, spec: {
   replicas: %d, engine: RocksDB, storage: {size: 4Gi, storageClassName: grows}, keyspaces: {},
@@ -71,7 +71,7 @@ func newFleet(ctx context.Context, clusters, keyspaces, members int, operator st
 		filling.Go(func() {
 			defer GinkgoRecover()
 			defer func() { <-slots }()
-			fl.fill(f, min(left, clustersPerNamespace), members, operator)
+			fl.populate(f, min(left, clustersPerNamespace), members, operator)
 		})
 	}
 	filling.Wait()
@@ -89,7 +89,7 @@ func (fl *fleet) counts() map[string]int {
 
 // populate has the operator create the clusters of a namespace, with one keyspace and one schedule each. The
 // other keyspaces and schedules are copies of those.
-func (fl *fleet) fill(f *fixture, clusters, members int, command string) {
+func (fl *fleet) populate(f *fixture, clusters, members int, command string) {
 	fl.kubelets.Store(f.namespace, f.kubelet)
 	store := newSeeder(f)
 	defer store.etcd.Close()
@@ -170,5 +170,5 @@ func (f *fixture) awaitAllReady(kind string) {
 			conditions, _, _ := unstructured.NestedSlice(o.Object, "status", "conditions")
 			g.Expect(conditions).To(ContainElement(And(HaveKeyWithValue("type", "Ready"), HaveKeyWithValue("status", "True"))), o.GetName())
 		}
-	}).WithPolling(3 * time.Second).WithTimeout(scalePatience).Should(Succeed())
+	}).WithPolling(3 * time.Second).WithTimeout(scaleTimeout).Should(Succeed())
 }

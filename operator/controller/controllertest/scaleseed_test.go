@@ -34,7 +34,7 @@ func newSeeder(f *fixture) *seeder {
 	etcd, err := clientv3.New(clientv3.Config{Endpoints: []string{etcdURL}})
 	Expect(err).NotTo(HaveOccurred())
 	s := &seeder{fixture: f, etcd: etcd, backup: f.completeBackup()}
-	Expect(etcd.Delete(f.ctx, string(put(s.backup, strings.NewReplacer()).KeyBytes()))).To(HaveField("Deleted", BeEquivalentTo(1)))
+	Expect(etcd.Delete(f.ctx, string(putObjectOp(s.backup, strings.NewReplacer()).KeyBytes()))).To(HaveField("Deleted", BeEquivalentTo(1)))
 	return s
 }
 
@@ -49,7 +49,7 @@ func (s *seeder) addBackups(keyspace string) {
 		b.Annotations[v1alpha1.AnnotationScheduledAt] = at.Format(time.RFC3339)
 		b.Status.StartedAt, b.Status.CompletedAt, b.Status.Artifact = &at, &at, resources.BackupArtifact(b)
 		b.Status.Location = resources.Location(b.Spec.Destination, b.Status.Artifact)
-		puts = append(puts, put(b, strings.NewReplacer()))
+		puts = append(puts, putObjectOp(b, strings.NewReplacer()))
 	}
 	Expect(s.etcd.Txn(s.ctx).Then(puts...).Commit()).Error().NotTo(HaveOccurred())
 }
@@ -66,7 +66,7 @@ func (s *seeder) copyTenant(original string, names []string) {
 		rename := strings.NewReplacer(k.Status.Keyspace, resources.KeyspaceName(s.namespace, name), original, name,
 			string(k.UID), string(uuid.NewUUID()), string(schedule.UID), string(uuid.NewUUID()), string(secret.UID), string(uuid.NewUUID()))
 		secret.Data[resources.KeyspaceKeyEndpoint] = []byte(rename.Replace(endpoint)) // base64 hides it from put
-		Expect(s.etcd.Txn(s.ctx).Then(put(k, rename), put(secret, rename), put(schedule, rename)).Commit()).Error().NotTo(HaveOccurred())
+		Expect(s.etcd.Txn(s.ctx).Then(putObjectOp(k, rename), putObjectOp(secret, rename), putObjectOp(schedule, rename)).Commit()).Error().NotTo(HaveOccurred())
 		s.addBackups(name)
 	}
 }
@@ -78,11 +78,11 @@ func (s *seeder) awaitWatchCache() {
 	newest := client.ObjectKey{Namespace: s.namespace, Name: path.Base(string(now.Kvs[0].Key))}
 	Eventually(s.ctx, func() error {
 		return kube.Get(s.ctx, newest, &v1alpha1.MetaStoreBackup{}, &client.GetOptions{Raw: &metav1.GetOptions{ResourceVersion: "0"}})
-	}).WithPolling(time.Second).WithTimeout(scalePatience).Should(Succeed())
+	}).WithPolling(time.Second).WithTimeout(scaleTimeout).Should(Succeed())
 }
 
 // putObjectOp returns the etcd operation that stores an object, with rename applied to its key and JSON.
-func put(o client.Object, rename *strings.Replacer) clientv3.Op {
+func putObjectOp(o client.Object, rename *strings.Replacer) clientv3.Op {
 	kind, err := apiutil.GVKForObject(o, scheme)
 	Expect(err).NotTo(HaveOccurred())
 	o.GetObjectKind().SetGroupVersionKind(kind)

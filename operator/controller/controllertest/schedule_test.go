@@ -22,23 +22,23 @@ import (
 
 // scheduleFixture is a schedule whose clock the test controls. A running backup controller takes the backups
 // that the schedule creates.
-type scheduled struct {
-	*backups
+type scheduleFixture struct {
+	*backupFixture
 	now time.Time
 	// crashes makes the operator crash after each mutating call.
-	crashes bool
-	died    []string
+	crashes      bool
+	crashedAfter []string
 }
 
-func newScheduled(ctx context.Context) *scheduled {
+func newScheduleFixture(ctx context.Context) *scheduleFixture {
 	GinkgoHelper()
-	f := &scheduled{backups: newBackups(ctx), now: time.Now().Truncate(24 * time.Hour).Add(48*time.Hour + 30*time.Minute)}
-	f.serves()
-	f.startThose(false)
+	f := &scheduleFixture{backupFixture: newBackupFixture(ctx), now: time.Now().Truncate(24 * time.Hour).Add(48*time.Hour + 30*time.Minute)}
+	f.createAvailableCluster()
+	f.startBackupControllers(false)
 	return f
 }
 
-func (f *scheduled) make(change ...func(*v1alpha1.MetaStoreBackupSchedule)) {
+func (f *scheduleFixture) createSchedule(change ...func(*v1alpha1.MetaStoreBackupSchedule)) {
 	GinkgoHelper()
 	s := &v1alpha1.MetaStoreBackupSchedule{
 		ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "hourly"},
@@ -46,7 +46,7 @@ func (f *scheduled) make(change ...func(*v1alpha1.MetaStoreBackupSchedule)) {
 			Schedule: "0 * * * *",
 			Template: v1alpha1.BackupTemplate{Spec: v1alpha1.MetaStoreBackupSpec{
 				ClusterRef: v1alpha1.ClusterRef{Name: f.name}, DeletionPolicy: v1alpha1.ArtifactDelete,
-				BackupSettings: v1alpha1.BackupSettings{Destination: toClaim("backups", true), BackoffLimit: ptr.To(int32(0))},
+				BackupSettings: v1alpha1.BackupSettings{Destination: pvcDestination("backups", true), BackoffLimit: ptr.To(int32(0))},
 			}},
 		},
 	}
@@ -56,14 +56,14 @@ func (f *scheduled) make(change ...func(*v1alpha1.MetaStoreBackupSchedule)) {
 	Expect(kube.Create(f.ctx, s)).To(Succeed())
 }
 
-func (f *scheduled) schedule() *v1alpha1.MetaStoreBackupSchedule {
+func (f *scheduleFixture) schedule() *v1alpha1.MetaStoreBackupSchedule {
 	GinkgoHelper()
 	s := &v1alpha1.MetaStoreBackupSchedule{}
 	Expect(kube.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: "hourly"}, s)).To(Succeed())
 	return s
 }
 
-func (f *scheduled) change(fn func(*v1alpha1.MetaStoreBackupSchedule)) {
+func (f *scheduleFixture) editSchedule(fn func(*v1alpha1.MetaStoreBackupSchedule)) {
 	GinkgoHelper()
 	s := f.schedule()
 	base := s.DeepCopy()
@@ -72,16 +72,16 @@ func (f *scheduled) change(fn func(*v1alpha1.MetaStoreBackupSchedule)) {
 }
 
 // reconcileSchedule runs one reconcile with a new operator, and reports whether it changed anything.
-func (f *scheduled) pass() (changed bool) {
+func (f *scheduleFixture) reconcileSchedule() (changed bool) {
 	GinkgoHelper()
-	n := counting(kube, f.fake)
+	n := newCallRecorder(kube, f.fake)
 	n.crashes = f.crashes
 	defer func() {
 		if v := recover(); v != nil {
 			if _, ours := v.(crash); !ours {
 				panic(v)
 			}
-			f.died = append(f.died, n.calls()[len(n.calls())-1])
+			f.crashedAfter = append(f.crashedAfter, n.calls()[len(n.calls())-1])
 			changed = true
 		}
 	}()
@@ -93,25 +93,25 @@ func (f *scheduled) pass() (changed bool) {
 }
 
 // settle reconciles until the schedule is idle and no backup is running or being deleted.
-func (f *scheduled) settle() {
+func (f *scheduleFixture) settle() {
 	GinkgoHelper()
 	Eventually(func() string {
-		for passes := 0; f.pass(); passes++ {
+		for passes := 0; f.reconcileSchedule(); passes++ {
 			Expect(passes).To(BeNumerically("<", 100), "the schedule does not settle")
 		}
 		if len(f.schedule().Status.Active) > 0 {
 			return "backups are still running"
 		}
-		for _, b := range f.list() {
+		for _, b := range f.listBackups() {
 			if b.DeletionTimestamp != nil {
 				return "backups are being deleted"
 			}
 		}
 		return ""
-	}).WithTimeout(patience).Should(BeEmpty(), func() string { return fmt.Sprintf("%+v\n%v", f.schedule().Status, f.events.actions()) })
+	}).WithTimeout(waitTimeout).Should(BeEmpty(), func() string { return fmt.Sprintf("%+v\n%v", f.schedule().Status, f.events.all()) })
 }
 
-func (f *scheduled) list() []v1alpha1.MetaStoreBackup {
+func (f *scheduleFixture) listBackups() []v1alpha1.MetaStoreBackup {
 	GinkgoHelper()
 	list := &v1alpha1.MetaStoreBackupList{}
 	Expect(kube.List(f.ctx, list, client.InNamespace(f.namespace))).To(Succeed())
@@ -119,10 +119,10 @@ func (f *scheduled) list() []v1alpha1.MetaStoreBackup {
 }
 
 // backupHours returns the scheduled hours of the existing backups, sorted.
-func (f *scheduled) hours() []string {
+func (f *scheduleFixture) backupHours() []string {
 	GinkgoHelper()
 	var out []string
-	for _, b := range f.list() {
+	for _, b := range f.listBackups() {
 		stamp := strings.TrimPrefix(b.Name, "hourly-")
 		at, err := time.Parse("200601021504", stamp)
 		if err != nil {
@@ -140,19 +140,19 @@ var keepTwo = func(s *v1alpha1.MetaStoreBackupSchedule) {
 }
 
 var _ = Describe("A backup schedule", func() {
-	It("creates backups on schedule, and applies retention to them and their artifacts", mainPath, func(ctx SpecContext) {
-		f := newScheduled(ctx)
-		f.make(keepTwo)
+	It("creates backups on schedule, and applies retention to them and their artifacts", happyPath, func(ctx SpecContext) {
+		f := newScheduleFixture(ctx)
+		f.createSchedule(keepTwo)
 		By("discarding a last successful backup dated in the future")
-		begun := f.schedule()
-		begun.Status.LastSuccessfulBackup, begun.Status.LastSuccessfulTime = "later", ptr.To(metav1.NewTime(f.now.AddDate(9, 0, 0)))
-		Expect(kube.Status().Update(ctx, begun)).To(Succeed())
+		stale := f.schedule()
+		stale.Status.LastSuccessfulBackup, stale.Status.LastSuccessfulTime = "later", ptr.To(metav1.NewTime(f.now.AddDate(9, 0, 0)))
+		Expect(kube.Status().Update(ctx, stale)).To(Succeed())
 		for range 4 {
 			f.settle()
 			f.now = f.now.Add(time.Hour)
 		}
 		f.settle()
-		Expect(f.hours()).To(Equal([]string{"03", "04"}))
+		Expect(f.backupHours()).To(Equal([]string{"03", "04"}))
 		Expect(f.store.artifacts).To(HaveLen(2))
 		s := f.schedule()
 		Expect(s.Status.LastScheduleTime.UTC().Hour()).To(Equal(4))
@@ -162,98 +162,98 @@ var _ = Describe("A backup schedule", func() {
 			Expect(meta.IsStatusConditionTrue(s.Status.Conditions, t)).To(BeTrue(), "%s of %+v", t, s.Status.Conditions)
 		}
 		By("writing nothing when nothing changes")
-		Expect(f.pass()).To(BeFalse())
+		Expect(f.reconcileSchedule()).To(BeFalse())
 		By("never deleting the last successful backup")
-		f.store.change(func(verb string) string { return map[string]string{"take": "DestinationFull"}[verb] }, nil)
+		f.store.setHooks(func(verb string) string { return map[string]string{"take": "DestinationFull"}[verb] }, nil)
 		for range 5 {
 			f.now = f.now.Add(time.Hour)
 			f.settle()
 		}
-		Expect(f.hours()).To(Equal([]string{"03", "04", "07", "08", "09"}))
+		Expect(f.backupHours()).To(Equal([]string{"03", "04", "07", "08", "09"}))
 		c := meta.FindStatusCondition(f.schedule().Status.Conditions, v1alpha1.ConditionBackupCurrent)
 		Expect(c.Status).To(Equal(metav1.ConditionFalse))
 		Expect(c.Reason).To(Equal("BackupFailed"))
 		Expect(c.Message).To(ContainSubstring("DestinationFull"))
-		shown := meta.FindStatusCondition(f.schedule().Status.Conditions, v1alpha1.ConditionReady) // shown by kubectl get
-		Expect(shown.Message).To(Equal(c.Message + "; run kubectl get metastorebackups for details"))
-		Expect(f.events.actions()).To(ContainElement(HavePrefix("Warning BackupCurrent BackupFailed: ")))
+		reported := meta.FindStatusCondition(f.schedule().Status.Conditions, v1alpha1.ConditionReady) // shown by kubectl get
+		Expect(reported.Message).To(Equal(c.Message + "; run kubectl get metastorebackups for details"))
+		Expect(f.events.all()).To(ContainElement(HavePrefix("Warning BackupCurrent BackupFailed: ")))
 		By("keeping all backups when the schedule is deleted")
 		Expect(kube.Delete(ctx, s)).To(Succeed())
-		Consistently(f.list).WithTimeout(time.Second).Should(HaveLen(5))
+		Consistently(f.listBackups).WithTimeout(time.Second).Should(HaveLen(5))
 	})
 
 	It("keeps a backup that a restore uses, regardless of retention", func(ctx SpecContext) {
-		f := newScheduled(ctx)
-		f.make(keepTwo)
+		f := newScheduleFixture(ctx)
+		f.createSchedule(keepTwo)
 		f.now = f.now.Add(time.Hour)
 		f.settle()
-		f.restore(v1alpha1.RestoreInPlace, ofBackup(f.list()[0].Name))
+		f.createRestore(v1alpha1.RestoreInPlace, fromBackup(f.listBackups()[0].Name))
 		for range 3 {
 			f.now = f.now.Add(time.Hour)
 			f.settle()
 		}
-		Expect(f.hours()).To(Equal([]string{"01", "03", "04"}))
+		Expect(f.backupHours()).To(Equal([]string{"01", "03", "04"}))
 	})
 
 	It("creates one backup per backup-now value, and runs only the latest missed backup", func(ctx SpecContext) {
-		f := newScheduled(ctx)
-		f.make(func(s *v1alpha1.MetaStoreBackupSchedule) {
+		f := newScheduleFixture(ctx)
+		f.createSchedule(func(s *v1alpha1.MetaStoreBackupSchedule) {
 			s.Spec.Suspend, s.Annotations = true, map[string]string{v1alpha1.AnnotationBackupNow: "a"}
 		})
 		f.settle()
 		f.settle()
-		Expect(f.list()).To(HaveLen(1))
+		Expect(f.listBackups()).To(HaveLen(1))
 		f.now = f.now.Add(5 * time.Hour)
-		f.change(func(s *v1alpha1.MetaStoreBackupSchedule) { s.Spec.Suspend = false })
+		f.editSchedule(func(s *v1alpha1.MetaStoreBackupSchedule) { s.Spec.Suspend = false })
 		f.settle()
-		Expect(f.hours()).To(ConsistOf("05", HavePrefix("now-")))
+		Expect(f.backupHours()).To(ConsistOf("05", HavePrefix("now-")))
 		Expect(f.schedule().Status.BackupNow).To(Equal("a"))
 	})
 
 	It("waits for a running backup or replaces it, according to the concurrency policy", func(ctx SpecContext) {
-		f := newScheduled(ctx)
-		f.make()
-		f.store.change(nil, func(verb string) bool { return verb == "take" })
+		f := newScheduleFixture(ctx)
+		f.createSchedule()
+		f.store.setHooks(nil, func(verb string) bool { return verb == "take" })
 		f.now = f.now.Add(time.Hour)
-		Eventually(f.pass).WithTimeout(patience).Should(BeFalse())
+		Eventually(f.reconcileSchedule).WithTimeout(waitTimeout).Should(BeFalse())
 		f.now = f.now.Add(time.Hour)
-		Eventually(f.pass).WithTimeout(patience).Should(BeFalse())
-		Expect(f.hours()).To(Equal([]string{"01"}))
-		Eventually(f.list).WithTimeout(patience).Should(ConsistOf(HaveField("Status.StartedAt", Not(BeNil()))), "a backup that has not started leaves nothing to delete")
-		f.change(func(s *v1alpha1.MetaStoreBackupSchedule) { s.Spec.ConcurrencyPolicy = v1alpha1.BackupReplace })
-		Eventually(func() []string { f.pass(); return f.hours() }).WithTimeout(patience).Should(Equal([]string{"02"}))
-		f.store.change(nil, func(string) bool { return false })
+		Eventually(f.reconcileSchedule).WithTimeout(waitTimeout).Should(BeFalse())
+		Expect(f.backupHours()).To(Equal([]string{"01"}))
+		Eventually(f.listBackups).WithTimeout(waitTimeout).Should(ConsistOf(HaveField("Status.StartedAt", Not(BeNil()))), "a backup that has not started leaves nothing to delete")
+		f.editSchedule(func(s *v1alpha1.MetaStoreBackupSchedule) { s.Spec.ConcurrencyPolicy = v1alpha1.BackupReplace })
+		Eventually(func() []string { f.reconcileSchedule(); return f.backupHours() }).WithTimeout(waitTimeout).Should(Equal([]string{"02"}))
+		f.store.setHooks(nil, func(string) bool { return false })
 		f.settle()
-		Expect(f.store.called()).To(ConsistOf(HavePrefix("delete hourly-"), HavePrefix("take hourly-")))
+		Expect(f.store.recordedCalls()).To(ConsistOf(HavePrefix("delete hourly-"), HavePrefix("take hourly-")))
 	})
 
 	It("reports an invalid cron expression or time zone, and resumes once it is fixed", func(ctx SpecContext) {
-		f := newScheduled(ctx)
-		f.make(func(s *v1alpha1.MetaStoreBackupSchedule) { s.Spec.Schedule = "61 * * * *" })
-		f.pass()
+		f := newScheduleFixture(ctx)
+		f.createSchedule(func(s *v1alpha1.MetaStoreBackupSchedule) { s.Spec.Schedule = "61 * * * *" })
+		f.reconcileSchedule()
 		s := f.schedule()
 		c := meta.FindStatusCondition(s.Status.Conditions, v1alpha1.ConditionStalled)
 		Expect(c).NotTo(BeNil())
 		Expect(c.Reason).To(Equal("ScheduleInvalid"))
 		Expect(c.Message).To(HavePrefix("spec.schedule is 61 * * * *, which is not a valid cron expression"))
 		Expect(meta.IsStatusConditionFalse(s.Status.Conditions, v1alpha1.ConditionReady)).To(BeTrue())
-		Expect(f.events.actions()).To(ContainElement(HavePrefix("Warning Stalled ScheduleInvalid: ")))
-		f.change(func(s *v1alpha1.MetaStoreBackupSchedule) {
+		Expect(f.events.all()).To(ContainElement(HavePrefix("Warning Stalled ScheduleInvalid: ")))
+		f.editSchedule(func(s *v1alpha1.MetaStoreBackupSchedule) {
 			s.Spec.Schedule, s.Spec.TimeZone = "@hourly", "Europe/Atlantis"
 		})
-		f.pass()
+		f.reconcileSchedule()
 		Expect(meta.FindStatusCondition(f.schedule().Status.Conditions, v1alpha1.ConditionStalled).Message).To(HavePrefix("spec.timeZone is Europe/Atlantis"))
-		f.change(func(s *v1alpha1.MetaStoreBackupSchedule) { s.Spec.TimeZone = "" })
+		f.editSchedule(func(s *v1alpha1.MetaStoreBackupSchedule) { s.Spec.TimeZone = "" })
 		f.now = f.now.Add(time.Hour)
 		f.settle()
-		Expect(f.hours()).To(Equal([]string{"01"}))
+		Expect(f.backupHours()).To(Equal([]string{"01"}))
 		Expect(meta.FindStatusCondition(f.schedule().Status.Conditions, v1alpha1.ConditionStalled)).To(BeNil())
 	})
 
 	It("survives an operator that crashes after each write", func(ctx SpecContext) {
-		f := newScheduled(ctx)
+		f := newScheduleFixture(ctx)
 		f.crashes = true
-		f.make(keepTwo, func(s *v1alpha1.MetaStoreBackupSchedule) {
+		f.createSchedule(keepTwo, func(s *v1alpha1.MetaStoreBackupSchedule) {
 			s.Annotations = map[string]string{v1alpha1.AnnotationBackupNow: "a"}
 		})
 		for range 3 {
@@ -261,78 +261,80 @@ var _ = Describe("A backup schedule", func() {
 			f.now = f.now.Add(time.Hour)
 		}
 		f.settle()
-		Expect(f.hours()).To(Equal([]string{"02", "03"}))
-		Expect(f.store.called()).To(HaveLen(8), "%v", f.store.called()) // five created, three deleted
+		Expect(f.backupHours()).To(Equal([]string{"02", "03"}))
+		Expect(f.store.recordedCalls()).To(HaveLen(8), "%v", f.store.recordedCalls()) // five created, three deleted
 		for _, call := range []string{"create hourly-now-", "create hourly-2", "delete hourly-now-", "status hourly"} {
-			Expect(f.died).To(ContainElement(HavePrefix(call)), "%v", f.died)
+			Expect(f.crashedAfter).To(ContainElement(HavePrefix(call)), "%v", f.crashedAfter)
 		}
 	})
 })
 
 var _ = Describe("A backup whose operator crashes after each write", func() {
 	It("completes and is deleted normally", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves()
-		f.keep()
-		b := f.take("a", deleted)
-		died := f.passBackup("a", func() bool { return outcomeOf(f.get("a")) == backup.Complete && len(f.jobs()) == 0 })
-		Expect(f.get("a").Status.Manifest).NotTo(BeNil())
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster()
+		f.addCompleteBackup()
+		b := f.createBackup("a", withArtifactDeletion)
+		crashedAfter := f.reconcileBackupUntil("a", func() bool { return outcomeOf(f.getBackup("a")) == backup.Complete && len(f.jobNames()) == 0 })
+		Expect(f.getBackup("a").Status.Manifest).NotTo(BeNil())
 		Expect(kube.Delete(ctx, b)).To(Succeed())
-		died = append(died, f.passBackup("a", func() bool { return len(f.list()) == 1 })...)
-		Expect(f.store.called()).To(Equal([]string{"take a", "delete a"}))
-		Expect(died).To(ContainElements("patch a", "create backups", "create a-take", "status a", "delete a-take", "create a-delete"))
+		crashedAfter = append(crashedAfter, f.reconcileBackupUntil("a", func() bool { return len(f.listBackups()) == 1 })...)
+		Expect(f.store.recordedCalls()).To(Equal([]string{"take a", "delete a"}))
+		Expect(crashedAfter).To(ContainElements("patch a", "create backups", "create a-take", "status a", "delete a-take", "create a-delete"))
 	})
 })
 
 var _ = Describe("A backup that is complete", func() {
 	It("is not taken again by an operator with a stale cache", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves()
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster()
 		f.start()
-		begun := f.take("a")
-		f.untilEnd("a", backup.Complete)
-		Eventually(f.jobs).WithTimeout(patience).Should(BeEmpty())
-		var made []string
+		stale := f.createBackup("a")
+		f.awaitOutcome("a", backup.Complete)
+		Eventually(f.jobNames).WithTimeout(waitTimeout).Should(BeEmpty())
+		var created []string
 		r, _ := f.reconcilers(interceptor.NewClient(kube, interceptor.Funcs{
 			Get: func(ctx context.Context, c client.WithWatch, key client.ObjectKey, o client.Object, options ...client.GetOption) error {
 				if b, ok := o.(*v1alpha1.MetaStoreBackup); ok {
-					begun.DeepCopyInto(b)
+					stale.DeepCopyInto(b)
 					return nil
 				}
 				return c.Get(ctx, key, o, options...)
 			},
 			Create: func(ctx context.Context, c client.WithWatch, o client.Object, options ...client.CreateOption) error {
-				made = append(made, o.GetName())
+				created = append(created, o.GetName())
 				return c.Create(ctx, o, options...)
 			},
 		}), kube)
-		_, err := r.Reconcile(ctx, ctrl.Request{NamespacedName: client.ObjectKeyFromObject(begun)})
+		_, err := r.Reconcile(ctx, ctrl.Request{NamespacedName: client.ObjectKeyFromObject(stale)})
 		Expect(err).NotTo(HaveOccurred())
-		Expect(made).To(BeEmpty())
+		Expect(created).To(BeEmpty())
 	})
 })
 
-func (f *backups) list() []v1alpha1.MetaStoreBackup { return (&scheduled{backups: f}).list() }
+func (f *backupFixture) listBackups() []v1alpha1.MetaStoreBackup {
+	return (&scheduleFixture{backupFixture: f}).listBackups()
+}
 
 // reconcileBackupUntil reconciles until done returns true, and returns the mutating calls. Each operator
 // crashes after its first mutating call.
-func (f *backups) passBackup(name string, done func() bool) (died []string) {
+func (f *backupFixture) reconcileBackupUntil(name string, done func() bool) (crashedAfter []string) {
 	GinkgoHelper()
-	pass := func() {
-		n := counting(kube, f.fake)
+	reconcileOnce := func() {
+		n := newCallRecorder(kube, f.fake)
 		n.crashes = true
 		defer func() {
 			if v := recover(); v != nil {
 				if _, ours := v.(crash); !ours {
 					panic(v)
 				}
-				died = append(died, n.calls()[len(n.calls())-1])
+				crashedAfter = append(crashedAfter, n.calls()[len(n.calls())-1])
 			}
 		}()
 		r, _ := f.reconcilers(n, kube)
 		_, _ = r.Reconcile(f.ctx, ctrl.Request{NamespacedName: client.ObjectKey{Namespace: f.namespace, Name: name}}) // a failed reconcile is retried, as in production
 	}
-	Eventually(func() bool { pass(); return done() }).WithTimeout(patience).
-		Should(BeTrue(), func() string { return fmt.Sprintf("%v\n%v", died, f.events.actions()) })
-	return died
+	Eventually(func() bool { reconcileOnce(); return done() }).WithTimeout(waitTimeout).
+		Should(BeTrue(), func() string { return fmt.Sprintf("%v\n%v", crashedAfter, f.events.all()) })
+	return crashedAfter
 }

@@ -23,7 +23,7 @@ const anyItem, anyKey = "[]", "{}"
 // schemaOf reads the schema of a kind from its CRD.
 func schemaOf(kind string) *crdSchema {
 	GinkgoHelper()
-	text, err := os.ReadFile(filepath.Join(definitions, "metastore.io_"+strings.ToLower(kind)+"s.yaml"))
+	text, err := os.ReadFile(filepath.Join(crdDir, "metastore.io_"+strings.ToLower(kind)+"s.yaml"))
 	Expect(err).NotTo(HaveOccurred())
 	crd := &apiextensionsv1.CustomResourceDefinition{}
 	Expect(yaml.Unmarshal(text, crd)).To(Succeed())

@@ -26,10 +26,10 @@ var _ = DescribeTable("A full cluster reclaims space without expanding its volum
 		return nil
 	})
 	f.fake.Fill(340<<20, 100<<20)
-	Eventually(f.fake.Changes).WithTimeout(patience).Should(HaveExactElements("compact", "defragment x-0", "disarm NOSPACE"))
+	Eventually(f.fake.Changes).WithTimeout(waitTimeout).Should(HaveExactElements("compact", "defragment x-0", "disarm NOSPACE"))
 	f.awaitReady()
-	claim := f.claims()["data-x-0"]
-	Expect(claim.Spec.Resources.Requests.Storage().String()).To(Equal("1Gi"))
+	pvc := f.pvcs()["data-x-0"]
+	Expect(pvc.Spec.Resources.Requests.Storage().String()).To(Equal("1Gi"))
 },
 	Entry("the Compact RPC", "compact"),
 	Entry("the Defragment RPC", "defragment"),

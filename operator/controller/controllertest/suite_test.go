@@ -33,9 +33,9 @@ import (
 var (
 	scheme = runtime.NewScheme()
 	// operatorConfig is for a user with exactly the operator's RBAC permissions.
-	shipped *rest.Config
+	operatorConfig *rest.Config
 	// adminConfig is for a cluster administrator.
-	admin *rest.Config
+	adminConfig *rest.Config
 	// kube is an uncached client with administrator permissions.
 	kube client.WithWatch
 	// nodeName is the name of this process's only node.
@@ -48,20 +48,20 @@ var (
 
 // Paths of the manifests that the suite installs in the API server.
 const (
-	definitions = "../../../config/crd/bases"
-	roleFile    = "../../../config/rbac/role.yaml"
+	crdDir   = "../../../config/crd/bases"
+	roleFile = "../../../config/rbac/role.yaml"
 )
 
 // suiteEnv is what the first Ginkgo process passes to all processes: two kubeconfigs and the path of the
 // server binary.
-type shared struct {
-	Admin, Shipped []byte
-	ServerBinary   string
+type suiteEnv struct {
+	Admin, Operator []byte
+	ServerBinary    string
 }
 
 // happyPath labels the specs that `make test` runs. All other specs are soak specs. Before adding either
 // kind, consider a planner test: a spec costs about a CPU second per member.
-var mainPath = Label("main")
+var happyPath = Label("main")
 
 // selected records which of the two tests go test has started. Ginkgo allows one RunSpecs per
 // process, so TestController runs all specs if both are selected. t.Parallel pauses each test until
@@ -98,11 +98,11 @@ func runSpecs(t *testing.T, labelFilter string) {
 	if os.Getenv("KUBEBUILDER_ASSETS") == "" {
 		t.Fatal("KUBEBUILDER_ASSETS must name the directory with etcd, kube-apiserver and kube-controller-manager (make test sets it)")
 	}
-	if folder := os.Getenv(folderOfSpecs); folder != "" {
-		if err := os.Chdir(folder); err != nil { // t.Chdir refuses parallel tests
+	if dir := os.Getenv(envSpecDir); dir != "" {
+		if err := os.Chdir(dir); err != nil { // t.Chdir refuses parallel tests
 			t.Fatal(err)
 		}
-	} else if count := os.Getenv(processesWanted); count != "" {
+	} else if count := os.Getenv(envSpecProcesses); count != "" {
 		runProcesses(t, count, labelFilter)
 		return
 	}
@@ -112,7 +112,7 @@ func runSpecs(t *testing.T, labelFilter string) {
 	SetDefaultEventuallyPollingInterval(150 * time.Millisecond)
 	SetDefaultConsistentlyPollingInterval(150 * time.Millisecond)
 	suite, reporter := GinkgoConfiguration()
-	suite.Timeout = timeForSpecs(t, suite.Timeout)
+	suite.Timeout = suiteTimeout(t, suite.Timeout)
 	if suite.LabelFilter == "" && len(suite.FocusStrings) == 0 {
 		suite.LabelFilter = labelFilter
 	}
@@ -123,7 +123,7 @@ func runSpecs(t *testing.T, labelFilter string) {
 var _ = SynchronizedBeforeSuite(func(ctx SpecContext) []byte {
 	env := &envtest.Environment{
 		CRDInstallOptions:        envtest.CRDInstallOptions{MaxTime: 2 * time.Minute}, // for busy machines
-		CRDDirectoryPaths:        []string{definitions},
+		CRDDirectoryPaths:        []string{crdDir},
 		ErrorIfCRDPathMissing:    true,
 		ControlPlaneStartTimeout: 2 * time.Minute,
 		ControlPlaneStopTimeout:  time.Minute,
@@ -142,16 +142,16 @@ var _ = SynchronizedBeforeSuite(func(ctx SpecContext) []byte {
 	Expect(err).NotTo(HaveOccurred())
 	etcdURL = env.ControlPlane.Etcd.URL.String()
 
-	u := shared{Admin: kubeconfig(env.Config, adminToken), Shipped: kubeconfig(env.Config, shippedToken), ServerBinary: buildServer()}
+	u := suiteEnv{Admin: kubeconfig(env.Config, adminToken), Operator: kubeconfig(env.Config, shippedToken), ServerBinary: buildServer()}
 	startControllers(u.Admin)
 	connect(u)
-	makeClasses(ctx)
-	grantShippedRole(ctx)
+	createStorageClasses(ctx)
+	grantOperatorRole(ctx)
 	text, err := json.Marshal(u)
 	Expect(err).NotTo(HaveOccurred())
 	return text
 }, func(ctx SpecContext, text []byte) {
-	var u shared
+	var u suiteEnv
 	Expect(json.Unmarshal(text, &u)).To(Succeed())
 	connect(u)
 	serverBinary = u.ServerBinary
@@ -183,12 +183,12 @@ func kubeconfig(config *rest.Config, token string) []byte {
 }
 
 // connect sets up a process's clients for the API server.
-func connect(u shared) {
+func connect(u suiteEnv) {
 	Expect(clientgoscheme.AddToScheme(scheme)).To(Succeed())
 	Expect(v1alpha1.AddToScheme(scheme)).To(Succeed())
-	admin, shipped = restConfig(u.Admin), restConfig(u.Shipped)
+	adminConfig, operatorConfig = restConfig(u.Admin), restConfig(u.Operator)
 	var err error
-	kube, err = client.NewWithWatch(admin, client.Options{Scheme: scheme})
+	kube, err = client.NewWithWatch(adminConfig, client.Options{Scheme: scheme})
 	Expect(err).NotTo(HaveOccurred())
 }
 
@@ -223,7 +223,7 @@ func startControllers(kubeconfig []byte) {
 }
 
 // grantOperatorRole binds the ClusterRole in config/rbac to the user "operator".
-func grantShippedRole(ctx context.Context) {
+func grantOperatorRole(ctx context.Context) {
 	text, err := os.ReadFile(roleFile)
 	Expect(err).NotTo(HaveOccurred())
 	role := &rbacv1.ClusterRole{}
@@ -238,8 +238,8 @@ func grantShippedRole(ctx context.Context) {
 
 // createStorageClasses creates storage classes whose volumes expand online, with a new pod, offline, or not
 // at all.
-func makeClasses(ctx context.Context) {
-	for name, grows := range map[string]bool{"grows": true, growsUnused: true, growsAlone: true, "fixed": false} {
+func createStorageClasses(ctx context.Context) {
+	for name, grows := range map[string]bool{"grows": true, classResizeOnRestart: true, classResizeOffline: true, "fixed": false} {
 		Expect(kube.Create(ctx, &storagev1.StorageClass{
 			ObjectMeta: metav1.ObjectMeta{Name: name}, Provisioner: "test.metastore.io/none", AllowVolumeExpansion: &grows,
 		})).To(Succeed())

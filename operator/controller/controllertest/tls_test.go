@@ -27,8 +27,8 @@ func withTLS(client, peer v1alpha1.TLSMode, source v1alpha1.TLSSource) func(*v1a
 }
 
 var (
-	selfSigned = v1alpha1.TLSSource{SelfSigned: &v1alpha1.SelfSigned{}}
-	mine       = v1alpha1.TLSSource{SecretRef: &v1alpha1.SecretRef{Name: "mine"}}
+	selfSigned       = v1alpha1.TLSSource{SelfSigned: &v1alpha1.SelfSigned{}}
+	userSecretSource = v1alpha1.TLSSource{SecretRef: &v1alpha1.SecretRef{Name: "mine"}}
 )
 
 func (f *fixture) secret(name string) *corev1.Secret {
@@ -38,26 +38,26 @@ func (f *fixture) secret(name string) *corev1.Secret {
 }
 
 // newUserCA returns a CA that the operator does not know, for user-provided Secrets.
-func authority() pki.Pair {
-	ca, err := pki.NewAuthority("test", 1000*time.Hour, time.Now())
+func newUserCA() pki.Pair {
+	ca, err := pki.NewCA("test", 1000*time.Hour, time.Now())
 	Expect(err).NotTo(HaveOccurred())
 	return ca
 }
 
 // writeTLSSecret writes a user-provided Secret with a certificate that ca issues.
-func (f *fixture) writeSecret(name string, ca pki.Pair, names ...string) {
-	f.writeSecretOf(name, ca, 90*time.Hour, time.Now(), names...)
+func (f *fixture) writeTLSSecret(name string, ca pki.Pair, names ...string) {
+	f.writeTLSSecretWithValidity(name, ca, 90*time.Hour, time.Now(), names...)
 }
 
 // writeTLSSecretWithValidity is like writeTLSSecret, with an explicit validity period.
-func (f *fixture) writeSecretOf(name string, ca pki.Pair, lifetime time.Duration, began time.Time, names ...string) {
-	made, err := pki.Issue(ca, pki.Request{
+func (f *fixture) writeTLSSecretWithValidity(name string, ca pki.Pair, lifetime time.Duration, start time.Time, names ...string) {
+	created, err := pki.Issue(ca, pki.Request{
 		Names: names, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-	}, lifetime, began)
+	}, lifetime, start)
 	Expect(err).NotTo(HaveOccurred())
 	s := &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: name}, Type: corev1.SecretTypeTLS,
-		Data: map[string][]byte{"ca.crt": made.CA, "tls.crt": made.Cert, "tls.key": made.Key},
+		Data: map[string][]byte{"ca.crt": created.CA, "tls.crt": created.Cert, "tls.key": created.Key},
 	}
 	if err := kube.Create(f.ctx, s); client.IgnoreAlreadyExists(err) != nil || err == nil {
 		Expect(err).NotTo(HaveOccurred())
@@ -66,8 +66,8 @@ func (f *fixture) writeSecretOf(name string, ca pki.Pair, lifetime time.Duration
 	Expect(kube.Update(f.ctx, s)).To(Succeed())
 }
 
-func (f *fixture) memberNames() []string {
-	return resources.ServerNames(&v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: f.name}}, resources.EndClient, "kube.test")
+func (f *fixture) memberDNSNames() []string {
+	return resources.ServerNames(&v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: f.name}}, resources.RoleClient, "kube.test")
 }
 
 func (f *fixture) condition(t string) string {
@@ -84,15 +84,15 @@ func (f *fixture) expectModes(client, peer v1alpha1.TLSMode) {
 	GinkgoHelper()
 	modes := v1alpha1.TLSModes{Client: client, Peer: peer}
 	Eventually(func(g Gomega) {
-		g.Expect(f.unsettled()).To(BeEmpty())
+		g.Expect(f.pollNotConvergedReason()).To(BeEmpty())
 		for name, p := range f.pods() {
-			g.Expect(resources.Modes(p.Annotations)).To(Equal(modes), name)
+			g.Expect(resources.TLSModesFromAnnotations(p.Annotations)).To(Equal(modes), name)
 		}
-	}).WithTimeout(patience).Should(Succeed(), func() string {
+	}).WithTimeout(waitTimeout).Should(Succeed(), func() string {
 		return f.condition("Ready") + "\n" + f.condition("TLSReady")
 	})
-	Expect(f.fake.CutOff()).To(BeEmpty())
-	for _, m := range f.fake.Look(f.ctx, []string{resources.ClientURL(f.cluster(), 0, false)}).Members {
+	Expect(f.fake.ReachabilityFailures()).To(BeEmpty())
+	for _, m := range f.fake.Observe(f.ctx, []string{resources.ClientURL(f.cluster(), 0, false)}).Members {
 		Expect(m.PeerURLs[0]).To(HavePrefix(map[bool]string{true: "https:", false: "http:"}[peer == v1alpha1.TLSRequired]))
 	}
 }
@@ -101,7 +101,7 @@ var _ = Describe("TLS", func() {
 	var f *fixture
 	BeforeEach(func(ctx SpecContext) { f = newFixture(ctx) })
 
-	It("starts with the operator's own CA, then needs no writes, and can be disabled", mainPath, func(ctx SpecContext) {
+	It("starts with the operator's own CA, then needs no writes, and can be disabled", happyPath, func(ctx SpecContext) {
 		f.ctx = ctx
 		stop := f.startOperator()
 		f.create(3, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
@@ -125,7 +125,7 @@ var _ = Describe("TLS", func() {
 		f.startOperator()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.TLS = nil })
 		f.expectModes(v1alpha1.TLSDisabled, v1alpha1.TLSDisabled)
-		Eventually(func() *v1alpha1.TLSStatus { return f.cluster().Status.TLS }).WithTimeout(patience).Should(BeNil())
+		Eventually(func() *v1alpha1.TLSStatus { return f.cluster().Status.TLS }).WithTimeout(waitTimeout).Should(BeNil())
 		settings := &corev1.ConfigMap{}
 		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "x-members"}, settings)).To(Succeed())
 		Expect(settings.Data).To(HaveLen(3), "the config of other modes is removed once no pod needs it")
@@ -134,36 +134,36 @@ var _ = Describe("TLS", func() {
 	It("reports a missing or invalid Secret, and picks up the fix immediately", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
-		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, mine))
+		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, userSecretSource))
 		stalled := func() string { return f.condition(v1alpha1.ConditionStalled) }
-		Eventually(stalled).WithTimeout(patience).Should(
+		Eventually(stalled).WithTimeout(waitTimeout).Should(
 			Equal("True CertificatesMissing: spec.tls.client.source.secretRef references Secret mine, which does not exist; create it, or reference another Secret"))
-		ca := authority()
-		f.writeSecret("mine", ca, "elsewhere")
-		Eventually(stalled).WithTimeout(patience).Should(
+		ca := newUserCA()
+		f.writeTLSSecret("mine", ca, "elsewhere")
+		Eventually(stalled).WithTimeout(waitTimeout).Should(
 			Equal("True CertificatesMissing: Secret mine of spec.tls.client.source.secretRef has a tls.crt that is not valid for " +
 				"x-0.x-peers." + f.namespace + ".svc; reissue it with that DNS name"))
 		Expect(f.pods()).To(BeEmpty(), "the cluster was bootstrapped without the requested TLS")
-		f.writeSecret("mine", ca, f.memberNames()...)
+		f.writeTLSSecret("mine", ca, f.memberDNSNames()...)
 		f.awaitReady()
 		f.expectModes(v1alpha1.TLSRequired, v1alpha1.TLSRequired)
 
 		By("deleting the Secret later, which does not affect the members")
 		good := f.secret("x-tls").Data["client.crt"]
 		Expect(kube.Delete(ctx, f.secret("mine"))).To(Succeed())
-		Eventually(stalled).WithTimeout(patience).Should(ContainSubstring("does not exist"))
+		Eventually(stalled).WithTimeout(waitTimeout).Should(ContainSubstring("does not exist"))
 		Expect(f.condition(v1alpha1.ConditionTLSReady)).To(HavePrefix("False CertificatesMissing"))
 		Expect(f.secret("x-tls").Data["client.crt"]).To(Equal(good))
 
 		By("rotating to a new CA, which all members trust before any presents its certificate")
 		uids := f.pods()
-		other := authority()
-		f.writeSecret("mine", other, f.memberNames()...)
+		other := newUserCA()
+		f.writeTLSSecret("mine", other, f.memberDNSNames()...)
 		Eventually(func() bool {
 			s := f.secret("x-tls")
 			return pki.SignedBy(s.Data["peer.crt"], other.Cert) && pki.SignedBy(s.Data["client.crt"], other.Cert) &&
 				!pki.SignedBy(good, s.Data["client-ca.crt"])
-		}).WithTimeout(patience).Should(BeTrue())
+		}).WithTimeout(waitTimeout).Should(BeTrue())
 		f.awaitReady()
 		Expect(f.pods()["x-0"].UID).To(Equal(uids["x-0"].UID), "new certificates restarted a member")
 	})

@@ -12,13 +12,13 @@ import (
 	"metastore.io/metastore/operator/member/membertest"
 )
 
-func (c countedMembers) FeatureLevels(ctx context.Context, e []string) (member.FeatureLevels, error) {
-	return c.n.members.FeatureLevels(ctx, e)
+func (c recordingMembers) FeatureLevels(ctx context.Context, e []string) (member.FeatureLevels, error) {
+	return c.recorder.members.FeatureLevels(ctx, e)
 }
 
-func (c countedMembers) FinishUpgrade(ctx context.Context, e []string) (uint32, error) {
-	level, err := c.n.members.FinishUpgrade(ctx, e)
-	return level, c.n.count("finish upgrade", "", err)
+func (c recordingMembers) FinishUpgrade(ctx context.Context, e []string) (uint32, error) {
+	level, err := c.recorder.members.FinishUpgrade(ctx, e)
+	return level, c.recorder.record("finish upgrade", "", err)
 }
 
 var _ = Describe("An upgrade", func() {
@@ -69,6 +69,6 @@ var _ = Describe("An upgrade", func() {
 		f.fake.Fail(nil)
 		Expect(reconcile()).To(HavePrefix("True Finished"))
 		Expect(f.cluster().Status.FeatureLevel).To(BeEquivalentTo(membertest.NewestLevel))
-		Expect(f.events.actions()).To(ContainElement(HavePrefix("Normal FinishUpgrade UpgradeFinished")))
+		Expect(f.events.all()).To(ContainElement(HavePrefix("Normal FinishUpgrade UpgradeFinished")))
 	})
 })

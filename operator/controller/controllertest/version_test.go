@@ -17,56 +17,56 @@ var _ = Describe("A cluster without spec.version", func() {
 		f := newFixture(ctx)
 		f.bootstrap(1)
 		Expect(f.cluster().Status.Version).To(Equal(membertest.Version))
-		image := func() string { return f.set().Spec.Template.Spec.Containers[0].Image }
+		image := func() string { return f.statefulSet().Spec.Template.Spec.Containers[0].Image }
 		Expect(image()).To(Equal("registry.test/metastore:1"))
 		Expect(f.cluster().Status.Image).To(Equal(image()))
 
-		counted := counting(kube, f.fake)
-		later := f.reconciler(counted, kube, counted.access())
+		recorder := newCallRecorder(kube, f.fake)
+		later := f.reconciler(recorder, kube, recorder.access())
 		later.ServerImage = "registry.test/metastore:2"
-		pass := func() {
+		reconcileOnce := func() {
 			GinkgoHelper()
 			_, err := later.Reconcile(ctx, request(f))
 			Expect(err).NotTo(HaveOccurred())
 		}
-		pass()
-		Expect(counted.calls()).To(BeEmpty())
+		reconcileOnce()
+		Expect(recorder.calls()).To(BeEmpty())
 
 		By("losing its StatefulSet")
-		Expect(kube.Delete(ctx, f.set(), client.PropagationPolicy(metav1.DeletePropagationOrphan))).To(Succeed())
+		Expect(kube.Delete(ctx, f.statefulSet(), client.PropagationPolicy(metav1.DeletePropagationOrphan))).To(Succeed())
 		Eventually(func() bool { return apierrors.IsNotFound(kube.Get(ctx, f.key(), &appsv1.StatefulSet{})) }).
-			WithTimeout(patience).Should(BeTrue())
+			WithTimeout(waitTimeout).Should(BeTrue())
 		// A reconcile takes a single step, and waits if the StatefulSet controller has not observed the
 		// previous one.
-		passUntil := func(want string) {
+		reconcileUntilImage := func(want string) {
 			GinkgoHelper()
 			Eventually(func() string {
-				pass()
+				reconcileOnce()
 				set := &appsv1.StatefulSet{}
 				if kube.Get(ctx, f.key(), set) != nil {
 					return ""
 				}
 				return set.Spec.Template.Spec.Containers[0].Image
-			}).WithTimeout(patience).Should(Equal(want))
+			}).WithTimeout(waitTimeout).Should(Equal(want))
 		}
-		passUntil("registry.test/metastore:1")
+		reconcileUntilImage("registry.test/metastore:1")
 
 		By("setting a version, and unsetting it before any member runs it")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Version = "1.4.9" })
-		passUntil("registry.test/metastore:1.4.9")
+		reconcileUntilImage("registry.test/metastore:1.4.9")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Version = "" })
-		passUntil("registry.test/metastore:1")
+		reconcileUntilImage("registry.test/metastore:1")
 
 		By("setting a version, and unsetting it after all members run it")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Version = "1.4.9" })
 		Eventually(func() string {
-			pass()
+			reconcileOnce()
 			return f.cluster().Status.DefaultImage
-		}).WithTimeout(patience).Should(Equal("registry.test/metastore:1.4.9"))
+		}).WithTimeout(waitTimeout).Should(Equal("registry.test/metastore:1.4.9"))
 		Expect(f.pods()["x-0"].Spec.Containers[0].Image).To(Equal("registry.test/metastore:1.4.9"))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Version = "" })
 		for range 10 {
-			pass()
+			reconcileOnce()
 			Expect(image()).To(Equal("registry.test/metastore:1.4.9"))
 		}
 	})
@@ -75,24 +75,24 @@ var _ = Describe("A cluster without spec.version", func() {
 		f := newFixture(ctx)
 		r := f.reconciler(kube, kube, f.fake)
 		r.ServerImage = "registry.test/metastore:1.3.0" // the fake members report 1.4.0
-		passUntil := func(want string) {
+		reconcileUntilImage := func(want string) {
 			GinkgoHelper()
 			Eventually(func() string {
 				_, err := r.Reconcile(ctx, request(f))
 				Expect(err).NotTo(HaveOccurred())
-				if f.settled(f.cluster()) != "" {
+				if f.notConvergedReason(f.cluster()) != "" {
 					return ""
 				}
 				return f.cluster().Status.Image
-			}).WithTimeout(patience).Should(Equal(want))
+			}).WithTimeout(waitTimeout).Should(Equal(want))
 		}
 		f.create(1)
-		passUntil("registry.test/metastore:1.3.0")
+		reconcileUntilImage("registry.test/metastore:1.3.0")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "other.test/metastore:1.4.0" })
-		passUntil("other.test/metastore:1.4.0")
+		reconcileUntilImage("other.test/metastore:1.4.0")
 		Expect(f.cluster().Status.DefaultImage).To(Equal("registry.test/metastore:1.3.0"))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "" })
-		passUntil("registry.test/metastore:1.4.0")
+		reconcileUntilImage("registry.test/metastore:1.4.0")
 		Expect(f.cluster().Status.DefaultImage).To(Equal("registry.test/metastore:1.4.0"))
 	})
 })

@@ -32,7 +32,7 @@ import (
 )
 
 // waitTimeout bounds every wait. It is generous for busy machines; only a failing spec waits that long.
-const patience = 3 * time.Minute
+const waitTimeout = 3 * time.Minute
 
 // fixture is one cluster in its own namespace.
 type fixture struct {
@@ -47,13 +47,13 @@ type fixture struct {
 	// records are the restore records of a cluster without a real member.
 	records fakeRecords
 	// clockOffset is added to the clock of the restore reconciler.
-	ahead atomic.Int64
+	clockOffset atomic.Int64
 	// jobArgs records the arguments of the restore Jobs. It is guarded by kubelet.mu.
-	ran [][]string
+	jobArgs [][]string
 	// serveTimeout is how long a restored member may take to serve.
 	serveTimeout time.Duration
 	// users selects who assigns the user and group IDs of pods, for operators started afterwards.
-	users resources.Users
+	users resources.UIDPolicy
 	// defragmented is shared by the crashing operators; see callRecorder.defragmented.
 	defragmented map[string]bool
 }
@@ -62,7 +62,7 @@ type fixture struct {
 func newFixture(ctx context.Context) *fixture {
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "t-"}}
 	Expect(kube.Create(ctx, ns)).To(Succeed())
-	f := &fixture{ctx: ctx, namespace: ns.Name, name: "x", events: &eventLog{}, serveTimeout: patience, defragmented: map[string]bool{}}
+	f := &fixture{ctx: ctx, namespace: ns.Name, name: "x", events: &eventLog{}, serveTimeout: waitTimeout, defragmented: map[string]bool{}}
 	f.kubelet = startKubelet(f.namespace)
 	f.fake = f.kubelet.fake(f.name)
 	return f
@@ -94,11 +94,11 @@ func (f *fixture) cluster() *v1alpha1.MetaStoreCluster {
 
 // edit patches the cluster.
 func (f *fixture) edit(fn func(*v1alpha1.MetaStoreCluster)) {
-	change(f.ctx, f.cluster(), fn)
+	patchObject(f.ctx, f.cluster(), fn)
 }
 
 // patchObject applies fn to an object as a merge patch. An update would conflict with concurrent writers.
-func change[T client.Object](ctx context.Context, o T, fn func(T), options ...client.PatchOption) {
+func patchObject[T client.Object](ctx context.Context, o T, fn func(T), options ...client.PatchOption) {
 	GinkgoHelper()
 	base := o.DeepCopyObject().(T)
 	fn(o)
@@ -110,13 +110,13 @@ func (f *fixture) scale(replicas int32) {
 }
 
 // memberSelector selects the cluster's member pods.
-func (f *fixture) mine() []client.ListOption {
+func (f *fixture) memberSelector() []client.ListOption {
 	return []client.ListOption{client.InNamespace(f.namespace), client.MatchingLabels(resources.SelectorLabels(f.name))}
 }
 
 func (f *fixture) pods() map[string]corev1.Pod {
 	list := &corev1.PodList{}
-	Expect(kube.List(f.ctx, list, f.mine()...)).To(Succeed())
+	Expect(kube.List(f.ctx, list, f.memberSelector()...)).To(Succeed())
 	out := map[string]corev1.Pod{}
 	for _, p := range list.Items {
 		out[p.Name] = p
@@ -125,7 +125,7 @@ func (f *fixture) pods() map[string]corev1.Pod {
 }
 
 // pvcs returns the members' PVCs. It matches them by name, because user-created PVCs may have other labels.
-func (f *fixture) claims() map[string]corev1.PersistentVolumeClaim {
+func (f *fixture) pvcs() map[string]corev1.PersistentVolumeClaim {
 	list := &corev1.PersistentVolumeClaimList{}
 	Expect(kube.List(f.ctx, list, client.InNamespace(f.namespace))).To(Succeed())
 	out := map[string]corev1.PersistentVolumeClaim{}
@@ -137,14 +137,14 @@ func (f *fixture) claims() map[string]corev1.PersistentVolumeClaim {
 	return out
 }
 
-func (f *fixture) set() *appsv1.StatefulSet {
+func (f *fixture) statefulSet() *appsv1.StatefulSet {
 	s := &appsv1.StatefulSet{}
 	Expect(kube.Get(f.ctx, f.key(), s)).To(Succeed())
 	return s
 }
 
 // memberIDs returns the member IDs in the status by pod name.
-func (f *fixture) ids() map[string]string {
+func (f *fixture) memberIDs() map[string]string {
 	out := map[string]string{}
 	for _, m := range f.cluster().Status.Members {
 		out[m.Name] = m.ID
@@ -154,10 +154,10 @@ func (f *fixture) ids() map[string]string {
 
 // notConvergedReason describes why the cluster is not yet Ready at its desired size without leftover objects.
 // It returns "" once the cluster has converged.
-func (f *fixture) settled(c *v1alpha1.MetaStoreCluster) string {
+func (f *fixture) notConvergedReason(c *v1alpha1.MetaStoreCluster) string {
 	n := int(c.Spec.Replicas)
 	ready := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionReady)
-	view := f.fake.Look(f.ctx, []string{resources.ClientURL(c, 0, false)})
+	view := f.fake.Observe(f.ctx, []string{resources.ClientURL(c, 0, false)})
 	switch {
 	case ready == nil || ready.Status != metav1.ConditionTrue:
 		return fmt.Sprintf("Ready is %+v", ready)
@@ -168,15 +168,15 @@ func (f *fixture) settled(c *v1alpha1.MetaStoreCluster) string {
 	case len(view.Members) != n:
 		return fmt.Sprintf("%d members in the member list", len(view.Members))
 	}
-	if claims, pods := f.claims(), f.pods(); len(claims) != n || len(pods) != n {
-		return fmt.Sprintf("PVCs %v, pods %v", slices.Sorted(maps.Keys(claims)), slices.Sorted(maps.Keys(pods)))
+	if pvcs, pods := f.pvcs(), f.pods(); len(pvcs) != n || len(pods) != n {
+		return fmt.Sprintf("PVCs %v, pods %v", slices.Sorted(maps.Keys(pvcs)), slices.Sorted(maps.Keys(pods)))
 	}
 	return ""
 }
 
 // pollNotConvergedReason calls notConvergedReason for the current cluster object. It sends no request to the
 // API server while the kubelet's cache shows that the cluster is not Ready.
-func (f *fixture) unsettled() string {
+func (f *fixture) pollNotConvergedReason() string {
 	c := &v1alpha1.MetaStoreCluster{}
 	if err := f.kubelet.client.Get(f.ctx, f.key(), c); err != nil {
 		return err.Error()
@@ -185,7 +185,7 @@ func (f *fixture) unsettled() string {
 	if ready == nil || ready.Status != metav1.ConditionTrue || ready.ObservedGeneration != c.Generation {
 		return fmt.Sprintf("Ready is %+v at generation %d", ready, c.Generation)
 	}
-	return f.settled(f.cluster())
+	return f.notConvergedReason(f.cluster())
 }
 
 // bootstrap creates a Ready cluster and leaves no operator running. An operator with caches needs far fewer
@@ -200,29 +200,29 @@ func (f *fixture) bootstrap(replicas int32, change ...func(*v1alpha1.MetaStoreCl
 
 func (f *fixture) awaitReady() {
 	GinkgoHelper()
-	Eventually(f.unsettled).WithTimeout(patience).Should(BeEmpty(), func() string {
-		return fmt.Sprintf("status %+v\nchanges %v\nevents %v", f.cluster().Status, f.fake.Changes(), f.events.actions())
+	Eventually(f.pollNotConvergedReason).WithTimeout(waitTimeout).Should(BeEmpty(), func() string {
+		return fmt.Sprintf("status %+v\nchanges %v\nevents %v", f.cluster().Status, f.fake.Changes(), f.events.all())
 	})
 }
 
 // reconciler returns a new cluster reconciler with short timeouts.
-func (f *fixture) reconciler(c client.Client, live client.Reader, access member.Access) *controller.Reconciler {
+func (f *fixture) reconciler(c client.Client, live client.Reader, access member.Client) *controller.Reconciler {
 	limits := plan.DefaultLimits()
 	limits.RepairGrace, limits.LostGrace, limits.RepairInterval = 200*time.Millisecond, 200*time.Millisecond, 0
-	limits.GrowTimeout = 2 * time.Second
+	limits.OnlineExpansionTimeout = 2 * time.Second
 	limits.PeerURLPause, limits.DefragmentInterval = 100*time.Millisecond, 2*time.Second // status timestamps have a resolution of one second
 	return &controller.Reconciler{
-		Client: c, Live: live, Events: f.events, ServerImage: "registry.test/metastore:1", Users: f.users, Limits: limits, Now: time.Now,
-		Members: func(_ *v1alpha1.MetaStoreCluster, c member.Credentials) member.Access {
-			f.fake.SignIn(c.Root)
+		Client: c, Live: live, Events: f.events, ServerImage: "registry.test/metastore:1", UIDPolicy: f.users, Limits: limits, Now: time.Now,
+		Members: func(_ *v1alpha1.MetaStoreCluster, c member.Credentials) member.Client {
+			f.fake.SignIn(c.RootPasswords)
 			return access
 		},
 		Namespace:    f.namespace,
 		Domain:       "kube.test",
-		Certificates: pki.Lifetimes{Authority: 1000 * time.Hour, Certificate: 90 * time.Hour, Spread: 300 * time.Millisecond},
-		Pace: controller.Pace{
+		Certificates: pki.Lifetimes{CA: 1000 * time.Hour, Certificate: 90 * time.Hour, PropagationDelay: 300 * time.Millisecond},
+		Requeue: controller.RequeueIntervals{
 			// Watch events trigger most reconciles. Shorter intervals would only add idle ones.
-			Step: 50 * time.Millisecond, Busy: 400 * time.Millisecond, Steady: time.Second,
+			AfterStep: 50 * time.Millisecond, Waiting: 400 * time.Millisecond, Idle: time.Second,
 			Retry: 20 * time.Millisecond, MaxRetry: 200 * time.Millisecond,
 		},
 	}
@@ -230,12 +230,12 @@ func (f *fixture) reconciler(c client.Client, live client.Reader, access member.
 
 // startOperator runs a manager for the fixture's namespace with the operator's RBAC permissions, and returns
 // a function that stops it.
-func (f *fixture) startOperator() (stop func()) { return f.startOperatorAs(shipped) }
+func (f *fixture) startOperator() (stop func()) { return f.startOperatorAs(operatorConfig) }
 
 // startOperatorAs is like startOperator, with the permissions of the given user.
 func (f *fixture) startOperatorAs(config *rest.Config) (stop func()) {
 	mgr := newManager(config, f.namespace)
-	Expect(f.restorer(mgr.GetClient(), mgr.GetAPIReader()).SetupWithManager(mgr)).To(Succeed())
+	Expect(f.restoreReconciler(mgr.GetClient(), mgr.GetAPIReader()).SetupWithManager(mgr)).To(Succeed())
 	return f.run(mgr, f.reconciler(mgr.GetClient(), mgr.GetAPIReader(), f.fake))
 }
 
@@ -256,7 +256,7 @@ func (l *eventLog) Eventf(_, _ runtime.Object, eventType, reason, action, note s
 	l.list = append(l.list, fmt.Sprintf("%s %s %s: %s", eventType, action, reason, fmt.Sprintf(note, args...)))
 }
 
-func (l *eventLog) actions() []string {
+func (l *eventLog) all() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.list)

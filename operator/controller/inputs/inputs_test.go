@@ -16,7 +16,7 @@ import (
 )
 
 // fixture is a backup of the available cluster x, with the other objects in its namespace.
-type scene struct {
+type fixture struct {
 	spec    v1alpha1.MetaStoreBackupSpec
 	cluster *v1alpha1.MetaStoreCluster
 	pod     *corev1.Pod
@@ -31,7 +31,7 @@ func memberPod(name string) *corev1.Pod {
 	return p
 }
 
-func (s *scene) addSecret(name string, keys ...string) *corev1.Secret {
+func (s *fixture) addSecret(name string, keys ...string) *corev1.Secret {
 	secret := &corev1.Secret{ObjectMeta: named(name), Data: map[string][]byte{}}
 	for _, key := range keys {
 		secret.Data[key] = []byte("value")
@@ -40,33 +40,33 @@ func (s *scene) addSecret(name string, keys ...string) *corev1.Secret {
 	return secret
 }
 
-func toBucket(s *scene) {
+func toBucket(s *fixture) {
 	s.spec.Destination.ObjectStore = &v1alpha1.ObjectStoreDestination{CredentialsSecretRef: &v1alpha1.SecretRef{Name: "s3"}}
 }
 
-func encrypted(s *scene) {
+func encrypted(s *fixture) {
 	s.spec.Encryption = &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}}
 }
 
-func withTLSAndAuth(s *scene) {
-	s.pod.Annotations = map[string]string{resources.AnnotationModes: "client-Required.peer-Required"}
+func withTLSAndAuth(s *fixture) {
+	s.pod.Annotations = map[string]string{resources.AnnotationTLSModes: "client-Required.peer-Required"}
 	s.cluster.Status.Auth = &v1alpha1.AuthStatus{Enabled: true}
 }
 
-func withCertificates(s *scene) {
+func withCertificates(s *fixture) {
 	s.addSecret("x-client-tls", corev1.TLSCertKey, corev1.TLSPrivateKeyKey)
 	s.addSecret("x-tls", "client-ca.crt")
 }
 
-func withPassword(s *scene) { s.addSecret("x-auth", corev1.BasicAuthPasswordKey) }
+func withPassword(s *fixture) { s.addSecret("x-auth", corev1.BasicAuthPasswordKey) }
 
-func ofKeyspace(s *scene) {
+func forKeyspace(s *fixture) {
 	s.cluster, s.spec.KeyspaceRef = nil, &v1alpha1.KeyspaceRef{Name: "blue"}
 }
 
 // unreadyKeyspace adds the keyspace blue, whose Ready condition is false, and its Secret.
-func unreadyKeyspace(reason string) func(*scene) {
-	return func(s *scene) {
+func unreadyKeyspace(reason string) func(*fixture) {
+	return func(s *fixture) {
 		k := &v1alpha1.MetaStoreKeyspace{ObjectMeta: named("blue")}
 		k.UID, k.Status.SecretName = "one", "blue-keyspace"
 		k.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, Reason: reason, Message: "it says so"}}
@@ -77,9 +77,9 @@ func unreadyKeyspace(reason string) func(*scene) {
 	}
 }
 
-func find(t *testing.T, changes []func(*scene)) Found {
+func find(t *testing.T, changes []func(*fixture)) Result {
 	t.Helper()
-	s := &scene{cluster: &v1alpha1.MetaStoreCluster{ObjectMeta: named("x")}, pod: memberPod("x-0")}
+	s := &fixture{cluster: &v1alpha1.MetaStoreCluster{ObjectMeta: named("x")}, pod: memberPod("x-0")}
 	s.spec.ClusterRef.Name = "x"
 	s.cluster.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionAvailable, Status: metav1.ConditionTrue}}
 	for _, change := range changes {
@@ -94,45 +94,45 @@ func find(t *testing.T, changes []func(*scene)) Found {
 	}
 	c := fake.NewClientBuilder().WithScheme(scheme).WithObjects(append(s.objects, s.pod)...).Build()
 	owner := &v1alpha1.MetaStoreBackup{ObjectMeta: named("a"), Spec: s.spec}
-	found, err := Search{Cached: c, Live: c, Owner: owner, Spec: &owner.Spec, Path: "spec", Cluster: s.cluster}.Find(t.Context())
+	found, err := Query{Cached: c, Live: c, Owner: owner, Spec: &owner.Spec, Path: "spec", Cluster: s.cluster}.Find(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	return found
 }
 
-func with(changes ...func(*scene)) []func(*scene) { return changes }
+func with(changes ...func(*fixture)) []func(*fixture) { return changes }
 
 func TestFindReportsMissingInputs(t *testing.T) {
 	for _, c := range []struct {
 		name    string
-		changes []func(*scene)
+		changes []func(*fixture)
 		// input is true for a user error, which fails the backup after a short wait.
 		input           bool
 		reason, message string
 	}{
-		{"no cluster", with(func(s *scene) { s.cluster = nil }), true, "ClusterMissing", "MetaStoreCluster x does not exist"},
+		{"no cluster", with(func(s *fixture) { s.cluster = nil }), true, "ClusterMissing", "MetaStoreCluster x does not exist"},
 		{
-			"no PVC", with(func(s *scene) { s.spec.Destination.PVC = &v1alpha1.PVCDestination{ClaimName: "none"} }),
+			"no PVC", with(func(s *fixture) { s.spec.Destination.PVC = &v1alpha1.PVCDestination{ClaimName: "none"} }),
 			true, "ClaimMissing", "PersistentVolumeClaim none does not exist",
 		},
 		{
-			"incomplete bucket credentials", with(toBucket, func(s *scene) { s.addSecret("s3", v1alpha1.StoreKeyAccessKeyID) }),
+			"incomplete bucket credentials", with(toBucket, func(s *fixture) { s.addSecret("s3", v1alpha1.StoreKeyAccessKeyID) }),
 			true, "SecretInvalid", "Secret s3 of spec.destination.objectStore.credentialsSecretRef has no secret-access-key",
 		},
 		{"no encryption key", with(encrypted), true, "SecretMissing", "spec.encryption.secretRef references Secret age"},
-		{"no identity for a restore test", with(encrypted, func(s *scene) {
+		{"no identity for a restore test", with(encrypted, func(s *fixture) {
 			s.spec.Verify = v1alpha1.VerifyRestoreTest
 			s.addSecret("age", v1alpha1.EncryptionKeyRecipients)
 		}), true, "SecretInvalid", "has no identity"},
 		{"no CA", with(withTLSAndAuth), false, "CertificatesMissing", "Secret x-tls"},
 		{"no root password", with(withTLSAndAuth, withCertificates), false, "CredentialsMissing", "no root password"},
-		{"no keyspace", with(ofKeyspace), true, "KeyspaceMissing", "MetaStoreKeyspace blue does not exist; create it, or reference another one in spec.keyspaceRef"},
-		{"an unavailable keyspace", with(ofKeyspace, unreadyKeyspace("ClusterUnavailable")), false, "KeyspaceNotReady", "it says so"},
+		{"no keyspace", with(forKeyspace), true, "KeyspaceMissing", "MetaStoreKeyspace blue does not exist; create it, or reference another one in spec.keyspaceRef"},
+		{"an unavailable keyspace", with(forKeyspace, unreadyKeyspace("ClusterUnavailable")), false, "KeyspaceNotReady", "it says so"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got := find(t, c.changes).Hindrance
-			if got == nil || got.Input != c.input || got.Reason != c.reason || !strings.Contains(got.Message, c.message) {
+			got := find(t, c.changes).Blocker
+			if got == nil || got.NeedsUser != c.input || got.Reason != c.reason || !strings.Contains(got.Message, c.message) {
 				t.Errorf("got %+v, want %s (input: %t) with %q", got, c.reason, c.input, c.message)
 			}
 		})
@@ -142,21 +142,21 @@ func TestFindReportsMissingInputs(t *testing.T) {
 func TestFindMembers(t *testing.T) {
 	for _, c := range []struct {
 		name    string
-		changes []func(*scene)
-		want    resources.Members
+		changes []func(*fixture)
+		want    resources.MemberConnection
 	}{
-		{"a corrupt member is skipped", with(func(s *scene) {
+		{"a corrupt member is skipped", with(func(s *fixture) {
 			s.objects = append(s.objects, memberPod("x-1"))
 			s.cluster.Status.Alarms = []v1alpha1.AlarmStatus{{Type: v1alpha1.AlarmCorrupt, MemberID: "a0", Member: "x-0"}}
-		}), resources.Members{Endpoints: []string{"http://x-1.x-peers.ns.svc:2379"}}},
-		{"TLS and authentication", with(withTLSAndAuth, withCertificates, withPassword), resources.Members{
-			Endpoints: []string{"https://x-0.x-peers.ns.svc:2379"}, AuthoritySecret: "x-tls", ClientSecret: "x-client-tls", Root: true,
+		}), resources.MemberConnection{Endpoints: []string{"http://x-1.x-peers.ns.svc:2379"}}},
+		{"TLS and authentication", with(withTLSAndAuth, withCertificates, withPassword), resources.MemberConnection{
+			Endpoints: []string{"https://x-0.x-peers.ns.svc:2379"}, CASecret: "x-tls", ClientSecret: "x-client-tls", AuthEnabled: true,
 		}},
-		{"a full keyspace is readable", with(ofKeyspace, unreadyKeyspace("Full")), resources.Members{Endpoints: []string{"value"}}},
+		{"a full keyspace is readable", with(forKeyspace, unreadyKeyspace("Full")), resources.MemberConnection{Endpoints: []string{"value"}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := find(t, c.changes); got.Hindrance != nil || !reflect.DeepEqual(got.Members, c.want) {
-				t.Errorf("got %+v and %+v, want %+v", got.Members, got.Hindrance, c.want)
+			if got := find(t, c.changes); got.Blocker != nil || !reflect.DeepEqual(got.Members, c.want) {
+				t.Errorf("got %+v and %+v, want %+v", got.Members, got.Blocker, c.want)
 			}
 		})
 	}

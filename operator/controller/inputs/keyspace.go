@@ -21,46 +21,46 @@ func (f *finder) findKeyspace(ctx context.Context, name string) error {
 		return err
 	}
 	if k == nil {
-		f.hinder(true, "KeyspaceMissing", "MetaStoreKeyspace %s does not exist; create it, or reference another one in %s.keyspaceRef", name, f.Path)
+		f.block(true, "KeyspaceMissing", "MetaStoreKeyspace %s does not exist; create it, or reference another one in %s.keyspaceRef", name, f.Path)
 		return nil
 	}
 	f.Keyspace = k
-	if why := unusable(k); why != "" {
-		f.hinder(false, "KeyspaceNotReady", "Keyspace %s cannot be backed up now: %s", name, why)
+	if why := whyUnreadable(k); why != "" {
+		f.block(false, "KeyspaceNotReady", "Keyspace %s cannot be backed up now: %s", name, why)
 		return nil
 	}
-	s, err := f.secret(ctx, k.Status.SecretName)
+	s, err := f.getSecret(ctx, k.Status.SecretName)
 	if err != nil {
 		return err
 	}
-	gone := k.DeletionTimestamp != nil // the Secret will not be recreated
-	if s != nil && !kube.IsSecretOf(s, k) {
-		f.hinder(gone, "KeyspaceNotReady", "Keyspace %s cannot be backed up now: Secret %s does not belong to it", name, s.Name)
+	deleting := k.DeletionTimestamp != nil // the Secret will not be recreated
+	if s != nil && !kube.IsKeyspaceSecret(s, k) {
+		f.block(deleting, "KeyspaceNotReady", "Keyspace %s cannot be backed up now: Secret %s does not belong to it", name, s.Name)
 		return nil
 	}
 	if s == nil || len(s.Data[resources.KeyspaceKeyEndpoint]) == 0 {
-		f.hinder(gone, "KeyspaceNotReady", "Keyspace %s cannot be backed up now: Secret %s has no endpoint", name, k.Status.SecretName)
+		f.block(deleting, "KeyspaceNotReady", "Keyspace %s cannot be backed up now: Secret %s has no endpoint", name, k.Status.SecretName)
 		return nil
 	}
-	f.Members = resources.Members{Endpoints: []string{string(s.Data[resources.KeyspaceKeyEndpoint])}}
+	f.Members = resources.MemberConnection{Endpoints: []string{string(s.Data[resources.KeyspaceKeyEndpoint])}}
 	if len(s.Data[corev1.TLSCertKey]) > 0 {
-		f.Members.AuthoritySecret, f.Members.AuthorityKey, f.Members.ClientSecret = s.Name, resources.KeyspaceKeyAuthorities, s.Name
-		f.notePublic(s.Data[resources.KeyspaceKeyAuthorities])
+		f.Members.CASecret, f.Members.CAKey, f.Members.ClientSecret = s.Name, resources.KeyspaceKeyCABundle, s.Name
+		f.hashPublicData(s.Data[resources.KeyspaceKeyCABundle])
 	}
 	return nil
 }
 
 // readableReasons are the Ready=False reasons with which a keyspace can still be read: it is over its quota,
 // or waiting for its final backup.
-var readable = []string{"Full", "LastBackup", "LastBackupFailed"}
+var readableReasons = []string{"Full", "LastBackup", "LastBackupFailed"}
 
 // whyUnreadable returns why clients cannot read a keyspace, or "" if they can.
-func unusable(k *v1alpha1.MetaStoreKeyspace) string {
+func whyUnreadable(k *v1alpha1.MetaStoreKeyspace) string {
 	ready := meta.FindStatusCondition(k.Status.Conditions, v1alpha1.ConditionReady)
 	switch {
 	case ready == nil || k.Status.SecretName == "":
 		return "it has not become ready yet"
-	case ready.Status == metav1.ConditionTrue, slices.Contains(readable, ready.Reason):
+	case ready.Status == metav1.ConditionTrue, slices.Contains(readableReasons, ready.Reason):
 		return ""
 	}
 	return ready.Message

@@ -29,14 +29,14 @@ func (f *finder) findMembers(ctx context.Context) error {
 			continue
 		}
 		members = append(members, ordinal)
-		secure = secure && resources.Modes(p.Annotations).Client != v1alpha1.TLSDisabled
-		f.Members.Administrators = f.Members.Administrators || p.Annotations[resources.AnnotationAdministrators] != ""
+		secure = secure && resources.TLSModesFromAnnotations(p.Annotations).Client != v1alpha1.TLSDisabled
+		f.Members.UseAdminCert = f.Members.UseAdminCert || p.Annotations[resources.AnnotationAdminCA] != ""
 	}
-	if f.Lasting && len(members) > 0 {
-		members = lastingMembers(c)
+	if f.LongRunning && len(members) > 0 {
+		members = stableMembers(c)
 	}
 	if len(members) == 0 {
-		f.hinder(false, "ClusterNotAvailable", "Cluster %s cannot be backed up now: it has no voting member with trustworthy data", c.Name)
+		f.block(false, "ClusterNotAvailable", "Cluster %s cannot be backed up now: it has no voting member with trustworthy data", c.Name)
 		return nil
 	}
 	slices.Sort(members)
@@ -51,7 +51,7 @@ func (f *finder) findMembers(ctx context.Context) error {
 // stableMembers returns the lowest ordinals according to the spec, whether or not their pods are running. It
 // returns just enough to intersect every quorum, but at least three. An archiver with these endpoints does
 // not have to restart when members restart, or when the cluster scales between three and five members.
-func lastingMembers(c *v1alpha1.MetaStoreCluster) (ordinals []int) {
+func stableMembers(c *v1alpha1.MetaStoreCluster) (ordinals []int) {
 	replicas := int(c.Spec.Replicas)
 	for ordinal := range replicas {
 		if len(ordinals) < max(3, replicas/2+1) && !isCorrupt(c, resources.PodName(c.Name, ordinal)) {
@@ -80,28 +80,28 @@ func (f *finder) findCredentials(ctx context.Context, secure bool) error {
 		if err != nil {
 			return err
 		}
-		if m.AuthoritySecret = name; ca == nil || len(ca.Data[resources.EndClient.AuthorityKey()]) == 0 {
-			f.hinder(false, "CertificatesMissing", "Secret %s does not contain the client CA yet", name)
+		if m.CASecret = name; ca == nil || len(ca.Data[resources.RoleClient.CACertKey()]) == 0 {
+			f.block(false, "CertificatesMissing", "Secret %s does not contain the client CA yet", name)
 		} else {
-			f.notePublic(ca.Data[resources.EndClient.AuthorityKey()])
+			f.hashPublicData(ca.Data[resources.RoleClient.CACertKey()])
 		}
-		shown, name, err := kube.ClusterSecret(ctx, f.Live, c, resources.ClientSecretName(c.Name))
+		clientCert, name, err := kube.ClusterSecret(ctx, f.Live, c, resources.ClientSecretName(c.Name))
 		if err != nil {
 			return err
 		}
-		if shown != nil && len(shown.Data[corev1.TLSCertKey]) > 0 {
+		if clientCert != nil && len(clientCert.Data[corev1.TLSCertKey]) > 0 {
 			m.ClientSecret = name
 		}
 	}
-	if m.Root = c.Status.Auth != nil && c.Status.Auth.Enabled; m.Root {
-		password, err := f.secret(ctx, resources.CredentialsName(c.Name))
+	if m.AuthEnabled = c.Status.Auth != nil && c.Status.Auth.Enabled; m.AuthEnabled {
+		password, err := f.getSecret(ctx, resources.CredentialsName(c.Name))
 		if err != nil {
 			return err
 		}
 		if password == nil || len(password.Data[corev1.BasicAuthPasswordKey]) == 0 {
-			f.hinder(false, "CredentialsMissing", "Authentication is enabled on cluster %s, but the operator has no root password", c.Name)
+			f.block(false, "CredentialsMissing", "Authentication is enabled on cluster %s, but the operator has no root password", c.Name)
 		} else {
-			f.noteSecret(password)
+			f.hashSecretVersion(password)
 		}
 	}
 	return nil

@@ -32,11 +32,11 @@ func (p podsOnly) Get(_ context.Context, key client.ObjectKey, _ client.Object, 
 
 // During a rolling restart, some members require the admin certificate while others do not trust it yet. A
 // Job that presents it can use any of the former.
-func TestBackupsShowTheCertificateOfAdministrators(t *testing.T) {
+func TestBackupsPresentTheAdminCertificate(t *testing.T) {
 	pod := func(name string, annotations map[string]string) corev1.Pod {
 		return corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: annotations}}
 	}
-	knows := map[string]string{resources.AnnotationAdministrators: "true"}
+	knows := map[string]string{resources.AnnotationAdminCA: "true"}
 	for name, c := range map[string]struct {
 		pods []corev1.Pod
 		want bool
@@ -47,22 +47,22 @@ func TestBackupsShowTheCertificateOfAdministrators(t *testing.T) {
 		"all know it":         {[]corev1.Pod{pod("x-0", knows), pod("x-1", knows)}, true},
 	} {
 		api := podsOnly{pods: c.pods}
-		f := &finder{Search: Search{Cached: api, Live: api, Cluster: &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Name: "x"}}}}
-		if err := f.findMembers(t.Context()); err != nil || f.Members.Administrators != c.want {
-			t.Errorf("%s: the Job shows it: %t, %v", name, f.Members.Administrators, err)
+		f := &finder{Query: Query{Cached: api, Live: api, Cluster: &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Name: "x"}}}}
+		if err := f.findMembers(t.Context()); err != nil || f.Members.UseAdminCert != c.want {
+			t.Errorf("%s: the Job shows it: %t, %v", name, f.Members.UseAdminCert, err)
 		}
 	}
 }
 
-func TestEveryQuorumHasALastingMember(t *testing.T) {
+func TestStableMembersIntersectEveryQuorum(t *testing.T) {
 	c := &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Name: "x"}}
 	for replicas, want := range map[int32][]int{1: {0}, 3: {0, 1, 2}, 5: {0, 1, 2}, 7: {0, 1, 2, 3}} {
-		if c.Spec.Replicas = replicas; !slices.Equal(lastingMembers(c), want) {
-			t.Errorf("of %d members: got %v, want %v", replicas, lastingMembers(c), want)
+		if c.Spec.Replicas = replicas; !slices.Equal(stableMembers(c), want) {
+			t.Errorf("of %d members: got %v, want %v", replicas, stableMembers(c), want)
 		}
 	}
 	c.Spec.Replicas, c.Status.Alarms = 5, []v1alpha1.AlarmStatus{{Type: v1alpha1.AlarmCorrupt, Member: "x-1"}}
-	if got := lastingMembers(c); !slices.Equal(got, []int{0, 2, 3}) {
+	if got := stableMembers(c); !slices.Equal(got, []int{0, 2, 3}) {
 		t.Errorf("with a corrupt member: got %v", got)
 	}
 }

@@ -27,8 +27,8 @@ func (r *Reconciler) act(ctx context.Context, o *observation, d keyspace.Decisio
 	if d.Action == keyspace.Nothing {
 		return nil
 	}
-	if err := r.take(ctx, o, d.Action); err != nil {
-		if !kube.IsOutdated(err) {
+	if err := r.execute(ctx, o, d.Action); err != nil {
+		if !kube.IsStale(err) {
 			r.Events.Eventf(o.object, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s; this step failed: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Action, err)
@@ -42,53 +42,53 @@ func (r *Reconciler) act(ctx context.Context, o *observation, d keyspace.Decisio
 	return nil
 }
 
-func (r *Reconciler) take(ctx context.Context, o *observation, a keyspace.Action) error {
-	w, m := &o.world, &o.members
+func (r *Reconciler) execute(ctx context.Context, o *observation, a keyspace.Action) error {
+	w, m := &o.state, &o.conn
 	switch a {
-	case keyspace.AddFinalizer, keyspace.DropFinalizer:
+	case keyspace.AddFinalizer, keyspace.RemoveFinalizer:
 		return kube.SetFinalizer(ctx, r.Client, o.object, v1alpha1.FinalizerKeyspace, a == keyspace.AddFinalizer)
 	case keyspace.ReleaseSecret:
 		return kube.SetFinalizer(ctx, r.Client, o.secret, v1alpha1.FinalizerKeyspace, false)
-	case keyspace.Begin:
+	case keyspace.SkipBootstrap:
 		annotations := map[string]any{}
-		cluster.NoteBegun(annotations, o.object)
+		cluster.MarkBootstrapped(annotations, o.object)
 		return kube.PatchObserved(ctx, r.Client, o.object, map[string]any{"metadata": map[string]any{"annotations": annotations}})
 	case keyspace.WriteSecret:
 		err := r.writeSecret(ctx, o)
 		if err == nil {
-			r.writes.note(o.object.UID, o.now)
+			r.secretWrites.record(o.object.UID, o.now)
 		}
 		return err
 	case keyspace.Create:
-		return m.members.CreateKeyspace(ctx, m.Endpoints, w.Name, w.Wanted)
-	case keyspace.Change:
-		return m.members.SetKeyspace(ctx, m.Endpoints, w.Name, w.Present.Settings, w.Wanted)
-	case keyspace.Limit:
-		return m.members.SetKeyspace(ctx, m.Endpoints, w.Name, w.Present.Settings, *w.Limited)
+		return m.client.CreateKeyspace(ctx, m.Endpoints, w.Name, w.Desired)
+	case keyspace.Update:
+		return m.client.SetKeyspace(ctx, m.Endpoints, w.Name, w.Current.Settings, w.Desired)
+	case keyspace.UpdateLimits:
+		return m.client.SetKeyspace(ctx, m.Endpoints, w.Name, w.Current.Settings, *w.LimitsUpdate)
 	case keyspace.Disarm:
-		return m.members.DisarmKeyspace(ctx, m.Endpoints, w.Name)
+		return m.client.DisarmKeyspace(ctx, m.Endpoints, w.Name)
 	case keyspace.BackUp:
-		return r.backUp(ctx, o)
+		return r.createFinalBackup(ctx, o)
 	case keyspace.Delete:
-		if err := r.checkCurrent(ctx, o.object); err != nil {
+		if err := r.checkCacheFresh(ctx, o.object); err != nil {
 			return err
 		}
-		return m.members.DeleteKeyspace(ctx, m.Endpoints, w.Name)
+		return m.client.DeleteKeyspace(ctx, m.Endpoints, w.Name)
 	}
 	return fmt.Errorf("unknown action: %q", a)
 }
 
-// checkCacheFresh returns kube.ErrStale if the cached object is out of date. The user may have just set its
+// checkCacheFresh returns kube.ErrReconnect if the cached object is out of date. The user may have just set its
 // deletionPolicy to Retain.
-func (r *Reconciler) checkCurrent(ctx context.Context, k *v1alpha1.MetaStoreKeyspace) error {
-	now, err := kube.Fetch(ctx, r.Live, k, k.Name, &v1alpha1.MetaStoreKeyspace{})
-	if err == nil && (now == nil || now.UID != k.UID || now.Generation != k.Generation) {
-		return kube.ErrOutdated
+func (r *Reconciler) checkCacheFresh(ctx context.Context, k *v1alpha1.MetaStoreKeyspace) error {
+	latest, err := kube.Fetch(ctx, r.Live, k, k.Name, &v1alpha1.MetaStoreKeyspace{})
+	if err == nil && (latest == nil || latest.UID != k.UID || latest.Generation != k.Generation) {
+		return kube.ErrStale
 	}
 	return err
 }
 
-func held(k *v1alpha1.MetaStoreKeyspace) bool {
+func hasFinalizer(k *v1alpha1.MetaStoreKeyspace) bool {
 	return slices.Contains(k.Finalizers, v1alpha1.FinalizerKeyspace)
 }
 
@@ -98,16 +98,16 @@ func (r *Reconciler) writeSecret(ctx context.Context, o *observation) error {
 	if o.secret != nil {
 		adopt := !metav1.IsControlledBy(o.secret, o.object)
 		if adopt || o.secret.DeletionTimestamp != nil { // the cache may not show yet that the object is being deleted
-			if err := r.checkCurrent(ctx, o.object); err != nil {
+			if err := r.checkCacheFresh(ctx, o.object); err != nil {
 				return err
 			}
 		}
 		updated := o.secret.DeepCopy()
-		updated.Data = o.access.Into(updated.Data)
+		updated.Data = o.credentials.MergeInto(updated.Data)
 		if adopt {
 			updated.OwnerReferences = append(updated.OwnerReferences, controllerRef(o.object))
 		}
-		if o.holdsSecret() {
+		if o.secretNeedsFinalizer() {
 			controllerutil.AddFinalizer(updated, v1alpha1.FinalizerKeyspace)
 		} else {
 			controllerutil.RemoveFinalizer(updated, v1alpha1.FinalizerKeyspace)
@@ -117,7 +117,7 @@ func (r *Reconciler) writeSecret(ctx context.Context, o *observation) error {
 	}
 	err := r.Client.Create(ctx, newSecret(o), client.FieldOwner(resources.FieldManager))
 	if apierrors.IsAlreadyExists(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
-		return kube.ErrOutdated
+		return kube.ErrStale
 	}
 	return err
 }
@@ -125,16 +125,16 @@ func (r *Reconciler) writeSecret(ctx context.Context, o *observation) error {
 // newSecret builds the keyspace's Secret, which is garbage-collected with the object. Its type is Opaque,
 // because it has no certificate while client TLS is disabled, and a Secret's type is immutable.
 func newSecret(o *observation) *corev1.Secret {
-	labels := resources.Labels(o.world.Name)
+	labels := resources.Labels(o.state.Name)
 	labels[kube.LabelComponent] = component
 	s := &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{
-			Name: o.world.SecretName, Namespace: o.object.Namespace, Labels: labels,
+			Name: o.state.SecretName, Namespace: o.object.Namespace, Labels: labels,
 			OwnerReferences: []metav1.OwnerReference{controllerRef(o.object)},
 		},
-		Type: corev1.SecretTypeOpaque, Data: o.access.Into(nil),
+		Type: corev1.SecretTypeOpaque, Data: o.credentials.MergeInto(nil),
 	}
-	if o.holdsSecret() {
+	if o.secretNeedsFinalizer() {
 		s.Finalizers = []string{v1alpha1.FinalizerKeyspace}
 	}
 	return s

@@ -23,12 +23,12 @@ func TestFailedWritesOfASecretDoNotCount(t *testing.T) {
 		Create: func(context.Context, client.WithWatch, client.Object, ...client.CreateOption) error { return refused },
 	}).Build()}
 	o := &observation{now: time.Unix(1000, 0), object: &v1alpha1.MetaStoreKeyspace{}}
-	for range 2 * mostWrites {
-		if err := r.take(t.Context(), o, keyspace.WriteSecret); !errors.Is(err, refused) {
+	for range 2 * maxSecretWrites {
+		if err := r.execute(t.Context(), o, keyspace.WriteSecret); !errors.Is(err, refused) {
 			t.Fatal(err)
 		}
 	}
-	if r.writes.contested(o.object.UID, o.now) {
+	if r.secretWrites.exceeded(o.object.UID, o.now) {
 		t.Error("the operator believes that somebody undoes its writes")
 	}
 }

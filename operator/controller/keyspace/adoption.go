@@ -15,32 +15,32 @@ import (
 
 // isFromPredecessor reports whether the operator wrote a Secret for a previous MetaStoreKeyspace with this
 // namespace and name. The instance label holds the name of the keyspace, which is a hash of both.
-func (o *observation) isPredecessors(s *corev1.Secret) bool {
+func (o *observation) isFromPredecessor(s *corev1.Secret) bool {
 	if owner := metav1.GetControllerOf(s); owner != nil {
 		return owner.Kind == v1alpha1.KindMetaStoreKeyspace && owner.Name == o.object.Name && owner.UID != o.object.UID
 	}
 	return s.Labels[kube.LabelManagedBy] == resources.FieldManager && s.Labels[kube.LabelComponent] == component &&
-		s.Labels[kube.LabelInstance] == o.world.Name
+		s.Labels[kube.LabelInstance] == o.state.Name
 }
 
 // trusts reports whether the keyspace trusts the CA in a Secret, or has no CA yet. Adopting any other
 // Secret would lock out the current clients, and could bring back a key that was replaced after a theft.
 func (o *observation) trusts(s *corev1.Secret) bool {
-	p := o.world.Present
-	return p == nil || len(p.Settings.ClientCA) == 0 || keyspace.ReadAccess(s.Data).TrustedBy(p.Settings.ClientCA, o.now)
+	p := o.state.Current
+	return p == nil || len(p.Settings.ClientCA) == 0 || keyspace.ReadCredentials(s.Data).TrustedBy(p.Settings.ClientCA, o.now)
 }
 
 // observeOwnership reports whether the existing Secret may be written. If not, it records the reason.
 func (o *observation) observeOwnership() bool {
-	s, w := o.secret, &o.world
+	s, w := o.secret, &o.state
 	switch {
 	case metav1.IsControlledBy(s, o.object):
 		return true
-	case !o.isPredecessors(s):
+	case !o.isFromPredecessor(s):
 		w.SecretTaken = true
 	case s.DeletionTimestamp != nil || metav1.GetControllerOf(s) != nil: // the garbage collector will delete it
-		w.SecretAbandoned = isHeld(s)
-		o.refuse(false, "SecretLeftOver", "Waiting for Secret %s of a previous object with this name to be deleted", s.Name)
+		w.SecretAbandoned = secretHasFinalizer(s)
+		o.reject(false, "SecretLeftOver", "Waiting for Secret %s of a previous object with this name to be deleted", s.Name)
 	case o.trusts(s):
 		return true
 	default:

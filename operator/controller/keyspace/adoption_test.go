@@ -16,12 +16,12 @@ import (
 
 func TestSecretAdoption(t *testing.T) {
 	now := time.Now()
-	newAccess := func() keyspace.Access {
-		ca, err := pki.NewAuthority("members", time.Hour, now)
+	newAccess := func() keyspace.Credentials {
+		ca, err := pki.NewCA("members", time.Hour, now)
 		if err != nil {
 			t.Fatal(err)
 		}
-		a, err := keyspace.Access{}.Renewed("blue", "https://blue", ca.Cert, nil, pki.DefaultLifetimes(), now)
+		a, err := keyspace.Credentials{}.Renewed("blue", "https://blue", ca.Cert, nil, pki.DefaultLifetimes(), now)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -35,9 +35,9 @@ func TestSecretAdoption(t *testing.T) {
 		want   string
 	}{
 		{"restored", func(*observation) {}, "writable"},
-		{"restored before the keyspace exists", func(o *observation) { o.world.Present = nil }, "writable"},
-		{"restored, and the keyspace has no CA", func(o *observation) { o.world.Present.Settings.ClientCA = nil }, "writable"},
-		{"with a replaced CA", func(o *observation) { o.secret.Data = replaced.Into(nil) }, "untrusted"},
+		{"restored before the keyspace exists", func(o *observation) { o.state.Current = nil }, "writable"},
+		{"restored, and the keyspace has no CA", func(o *observation) { o.state.Current.Settings.ClientCA = nil }, "writable"},
+		{"with a replaced CA", func(o *observation) { o.secret.Data = replaced.MergeInto(nil) }, "untrusted"},
 		{"without the CA key", func(o *observation) { delete(o.secret.Data, "ca.key") }, "untrusted"},
 		{"with a client certificate in place of the CA", func(o *observation) {
 			o.secret.Data["trusted-ca.crt"], o.secret.Data["ca.key"] = current.Client.Cert, current.Client.Key
@@ -50,18 +50,18 @@ func TestSecretAdoption(t *testing.T) {
 		}, "taken"},
 		{"with the earlier owner", func(o *observation) { o.secret.OwnerReferences = []metav1.OwnerReference{earlier} }, "left over"},
 		{"deleted, with the finalizer", func(o *observation) {
-			o.secret.Data, o.secret.DeletionTimestamp = replaced.Into(nil), &metav1.Time{Time: now}
+			o.secret.Data, o.secret.DeletionTimestamp = replaced.MergeInto(nil), &metav1.Time{Time: now}
 			o.secret.Finalizers = []string{v1alpha1.FinalizerKeyspace}
 		}, "abandoned"},
 	} {
 		o := &observation{
-			now: now, access: current, object: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Name: "blue", UID: "new"}},
-			world: keyspace.World{Name: "blue", Present: &member.Keyspace{Settings: member.KeyspaceSettings{ClientCA: current.Trusted}}},
+			now: now, credentials: current, object: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Name: "blue", UID: "new"}},
+			state: keyspace.State{Name: "blue", Current: &member.Keyspace{Settings: member.KeyspaceSettings{ClientCA: current.TrustedCAs}}},
 		}
-		o.secret = &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Labels: newSecret(o).Labels}, Data: current.Into(nil)}
+		o.secret = &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Labels: newSecret(o).Labels}, Data: current.MergeInto(nil)}
 		c.change(o)
 		var got string
-		switch w := &o.world; {
+		switch w := &o.state; {
 		case o.observeOwnership():
 			got = "writable"
 		case w.SecretUntrusted:
@@ -70,7 +70,7 @@ func TestSecretAdoption(t *testing.T) {
 			got = "taken"
 		case w.SecretAbandoned:
 			got = "abandoned"
-		case w.Refused != nil:
+		case w.Rejected != nil:
 			got = "left over"
 		}
 		if got != c.want {

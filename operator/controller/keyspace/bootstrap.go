@@ -19,42 +19,42 @@ import (
 // credentials stop working once clients get their own Secret.
 func (r *Reconciler) observeBootstrap(ctx context.Context, o *observation) error {
 	k := o.object
-	if cluster.HasBegun(k) || k.DeletionTimestamp != nil {
+	if cluster.IsBootstrapped(k) || k.DeletionTimestamp != nil {
 		return nil
 	}
 	name := k.Spec.Bootstrap.Restore
-	found, err := kube.Fetch(ctx, r.Live, k, name, &v1alpha1.MetaStoreRestore{})
+	restore, err := kube.Fetch(ctx, r.Live, k, name, &v1alpha1.MetaStoreRestore{})
 	if err != nil {
 		return err
 	}
-	o.world.SecretName = resources.BootstrapSecretName(k)
-	o.world.Awaits = awaited(k, name, found)
-	o.world.Loading = found != nil && !o.world.Awaits.Input &&
-		slices.ContainsFunc(found.Status.Steps, func(s v1alpha1.RestoreStep) bool { return s.Name == v1alpha1.RestoreStepLoad })
+	o.state.SecretName = resources.BootstrapSecretName(k)
+	o.state.PendingRestore = bootstrapProgress(k, name, restore)
+	o.state.Loading = restore != nil && !o.state.PendingRestore.NeedsUser &&
+		slices.ContainsFunc(restore.Status.Steps, func(s v1alpha1.RestoreStep) bool { return s.Name == v1alpha1.RestoreStepLoad })
 	return nil
 }
 
 // bootstrapProgress describes the progress of the bootstrap restore. restore is nil if it does not exist.
-func awaited(k *v1alpha1.MetaStoreKeyspace, name string, found *v1alpha1.MetaStoreRestore) *keyspace.Hindrance {
-	wait := func(person bool, format string, args ...any) *keyspace.Hindrance {
-		return &keyspace.Hindrance{
-			Reason: v1alpha1.ReasonAwaitingRestore, Input: person,
+func bootstrapProgress(k *v1alpha1.MetaStoreKeyspace, name string, restore *v1alpha1.MetaStoreRestore) *keyspace.Blocker {
+	wait := func(needsUser bool, format string, args ...any) *keyspace.Blocker {
+		return &keyspace.Blocker{
+			Reason: v1alpha1.ReasonAwaitingRestore, NeedsUser: needsUser,
 			Message: fmt.Sprintf("Clients can use the keyspace once MetaStoreRestore %s completes: ", name) + fmt.Sprintf(format, args...),
 		}
 	}
 	switch {
-	case found == nil:
+	case restore == nil:
 		return wait(false, "the restore does not exist yet")
-	case found.Spec.KeyspaceName != k.Name:
+	case restore.Spec.KeyspaceName != k.Name:
 		return wait(true, "the restore is not for this keyspace; recreate it with mode Keyspace and keyspaceName %s", k.Name)
 	}
-	if at := found.Status.CompletedAt; at.Before(&k.CreationTimestamp) && meta.IsStatusConditionTrue(found.Status.Conditions, v1alpha1.ConditionComplete) {
+	if at := restore.Status.CompletedAt; at.Before(&k.CreationTimestamp) && meta.IsStatusConditionTrue(restore.Status.Conditions, v1alpha1.ConditionComplete) {
 		return wait(true, "the restore ran for a previous keyspace; delete and recreate it")
 	}
-	if failed := meta.FindStatusCondition(found.Status.Conditions, v1alpha1.ConditionFailed); failed != nil && failed.Status == "True" {
+	if failed := meta.FindStatusCondition(restore.Status.Conditions, v1alpha1.ConditionFailed); failed != nil && failed.Status == "True" {
 		return wait(true, "the restore failed, so delete and recreate it: %s", failed.Message)
 	}
-	if ready := meta.FindStatusCondition(found.Status.Conditions, v1alpha1.ConditionReady); ready != nil {
+	if ready := meta.FindStatusCondition(restore.Status.Conditions, v1alpha1.ConditionReady); ready != nil {
 		return wait(false, "%s", ready.Message)
 	}
 	return wait(false, "the restore has not started yet")

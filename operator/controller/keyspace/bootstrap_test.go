@@ -10,7 +10,7 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-func TestAwaited(t *testing.T) {
+func TestBootstrapProgress(t *testing.T) {
 	made := metav1.Unix(1_000_000, 0)
 	ended := func(condition string, after time.Duration) *v1alpha1.MetaStoreRestore {
 		at := metav1.NewTime(made.Add(after))
@@ -23,10 +23,10 @@ func TestAwaited(t *testing.T) {
 		}
 	}
 	for _, c := range []struct {
-		name   string
-		found  *v1alpha1.MetaStoreRestore
-		person bool
-		want   string
+		name      string
+		found     *v1alpha1.MetaStoreRestore
+		needsUser bool
+		want      string
 	}{
 		{"missing", nil, false, "does not exist yet"},
 		{"of another keyspace", &v1alpha1.MetaStoreRestore{}, true, "the restore is not for this keyspace"},
@@ -36,7 +36,7 @@ func TestAwaited(t *testing.T) {
 		{"complete before the keyspace was made", ended(v1alpha1.ConditionComplete, -time.Hour), true, "the restore ran for a previous keyspace; delete and recreate it"},
 	} {
 		k := &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Name: "k", CreationTimestamp: made}}
-		if h := awaited(k, "r", c.found); h.Input != c.person || !strings.Contains(h.Message, c.want) {
+		if h := bootstrapProgress(k, "r", c.found); h.NeedsUser != c.needsUser || !strings.Contains(h.Message, c.want) {
 			t.Errorf("%s: %+v, want %q", c.name, h, c.want)
 		}
 	}

@@ -16,88 +16,88 @@ import (
 // connectionCache caches the endpoints and credentials of each cluster for RequeueIntervals.Waiting. This
 // keeps the keyspaces of a cluster from all reading its Secrets, and makes unresponsive members cost one
 // timeout instead of one per keyspace. The zero value is ready for concurrent use.
-type connections struct {
+type connectionCache struct {
 	mu sync.Mutex
 	// entries is guarded by mu. Its values are immutable.
-	all map[types.NamespacedName]connection
+	entries map[types.NamespacedName]connection
 	// invalidatedAt is guarded by mu. It records when each cluster last changed, for changes within
 	// maxLookupDuration.
-	changed map[types.NamespacedName]time.Time
+	invalidatedAt map[types.NamespacedName]time.Time
 }
 
 // maxLookupDuration is an upper bound on the time to resolve a connection and query the members.
-const longestLookup = 10 * time.Minute
+const maxLookupDuration = 10 * time.Minute
 
 type connection struct {
 	*cluster.Connection
-	members member.Keyspaces
+	client member.Keyspaces
 	// clusterUID identifies the cluster, and lookupStartedAt is when the lookup of this connection started.
-	of     types.UID
-	looked time.Time
-	until  time.Time
+	clusterUID      types.UID
+	lookupStartedAt time.Time
+	expiresAt       time.Time
 	// lastErr, if not nil, is why the members did not respond.
-	failed error
+	lastErr error
 }
 
 // connect returns the connection to the members of a cluster.
 func (r *Reconciler) connect(ctx context.Context, c *v1alpha1.MetaStoreCluster) (connection, error) {
 	now := r.Now()
-	if known, ok := r.connections.to(c, now); ok {
+	if known, ok := r.connections.get(c, now); ok {
 		return known, nil
 	}
 	found, err := r.Connect(ctx, c)
 	if err != nil {
 		return connection{}, err
 	}
-	next := connection{Connection: found, members: r.Members(found.Credentials), of: c.UID, looked: now, until: r.Now().Add(r.Pace.Busy)}
-	r.connections.keep(c, next)
+	next := connection{Connection: found, client: r.Members(found.Credentials), clusterUID: c.UID, lookupStartedAt: now, expiresAt: r.Now().Add(r.Requeue.Waiting)}
+	r.connections.put(c, next)
 	return next, nil
 }
 
-func (s *connections) to(c *v1alpha1.MetaStoreCluster, now time.Time) (connection, bool) {
+func (s *connectionCache) get(c *v1alpha1.MetaStoreCluster, now time.Time) (connection, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for key, known := range s.all {
-		if !now.Before(known.until) {
-			delete(s.all, key)
+	for key, known := range s.entries {
+		if !now.Before(known.expiresAt) {
+			delete(s.entries, key)
 		}
 	}
-	known, ok := s.all[client.ObjectKeyFromObject(c)]
-	return known, ok && known.of == c.UID
+	known, ok := s.entries[client.ObjectKeyFromObject(c)]
+	return known, ok && known.clusterUID == c.UID
 }
 
 // put caches a connection, unless the cluster has changed since its lookup started.
-func (s *connections) keep(c *v1alpha1.MetaStoreCluster, next connection) {
+func (s *connectionCache) put(c *v1alpha1.MetaStoreCluster, next connection) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := client.ObjectKeyFromObject(c)
-	if changed, ok := s.changed[key]; ok && !next.looked.After(changed) {
+	if changed, ok := s.invalidatedAt[key]; ok && !next.lookupStartedAt.After(changed) {
 		return
 	}
-	if s.all == nil {
-		s.all = map[types.NamespacedName]connection{}
+	if s.entries == nil {
+		s.entries = map[types.NamespacedName]connection{}
 	}
-	s.all[key] = next
+	s.entries[key] = next
 }
 
 // invalidate drops the cached connection of a cluster that has changed.
-func (s *connections) forget(cluster types.NamespacedName, now time.Time) {
+func (s *connectionCache) invalidate(cluster types.NamespacedName, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for key, changed := range s.changed {
-		if now.After(changed.Add(longestLookup)) {
-			delete(s.changed, key)
+	for key, changed := range s.invalidatedAt {
+		if now.After(changed.Add(maxLookupDuration)) {
+			delete(s.invalidatedAt, key)
 		}
 	}
-	if s.changed == nil {
-		s.changed = map[types.NamespacedName]time.Time{}
+	if s.invalidatedAt == nil {
+		s.invalidatedAt = map[types.NamespacedName]time.Time{}
 	}
-	s.changed[cluster] = now
-	delete(s.all, cluster)
+	s.invalidatedAt[cluster] = now
+	delete(s.entries, cluster)
 }
 
 // markUnreachable caches the error of a cluster whose members did not respond.
-func (r *Reconciler) failed(c *v1alpha1.MetaStoreCluster, of connection, err error) {
-	of.failed, of.until = err, r.Now().Add(r.Pace.Busy)
-	r.connections.keep(c, of)
+func (r *Reconciler) markUnreachable(c *v1alpha1.MetaStoreCluster, conn connection, err error) {
+	conn.lastErr, conn.expiresAt = err, r.Now().Add(r.Requeue.Waiting)
+	r.connections.put(c, conn)
 }

@@ -15,10 +15,10 @@ import (
 )
 
 // A change to a cluster invalidates its cached connection, including one whose lookup is still in flight.
-func TestConnectionsAreForgottenWhenTheClusterChanges(t *testing.T) {
+func TestClusterChangeInvalidatesConnection(t *testing.T) {
 	now, lookups, during := time.Unix(1000, 0), 0, func() {}
 	r := &Reconciler{
-		Pace: kube.Pace{Busy: time.Minute}, Now: func() time.Time { return now },
+		Requeue: kube.RequeueIntervals{Waiting: time.Minute}, Now: func() time.Time { return now },
 		Members: func(member.Credentials) member.Keyspaces { return nil },
 		Connect: func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.Connection, error) {
 			lookups++
@@ -27,7 +27,7 @@ func TestConnectionsAreForgottenWhenTheClusterChanges(t *testing.T) {
 		},
 	}
 	c := &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "x", UID: "first"}}
-	changes := func() { r.connections.forget(client.ObjectKeyFromObject(c), now) }
+	changes := func() { r.connections.invalidate(client.ObjectKeyFromObject(c), now) }
 	expect := func(what string, want int) {
 		t.Helper()
 		now = now.Add(time.Second)

@@ -24,15 +24,15 @@ func TestRecoverableKeyspaceOfAnObjectWithoutStatus(t *testing.T) {
 	} {
 		o := &observation{
 			object: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "blue"}},
-			world:  keyspace.World{Name: "a", SecretName: "s"},
+			state:  keyspace.State{Name: "a", SecretName: "s"},
 		}
 		secret := newSecret(o)
 		c.change(secret)
 		r := &Reconciler{Live: fake.NewClientBuilder().WithObjects(secret).Build()}
-		if err := r.observeDeleted(t.Context(), o); err != nil {
+		if err := r.observeSoftDeleted(t.Context(), o); err != nil {
 			t.Fatal(err)
 		}
-		if d := keyspace.Next(o.world); d.Action != c.want || !d.Warning && !d.Stalled || !strings.Contains(d.Message, c.advice) {
+		if d := keyspace.Next(o.state); d.Action != c.want || !d.Warning && !d.Stalled || !strings.Contains(d.Message, c.advice) {
 			t.Errorf("%s: got %+v", name, d)
 		}
 	}

@@ -18,27 +18,29 @@ import (
 
 // secretNeedsFinalizer reports whether the Secret should have the finalizer. If only the Secret is deleted,
 // the deletion is allowed and the Secret is recreated.
-func (o *observation) holdsSecret() bool {
-	return wantsLastBackup(o.object) && o.world.SecretName == resources.KeyspaceSecretName(o.object) &&
+func (o *observation) secretNeedsFinalizer() bool {
+	return wantsFinalBackup(o.object) && o.state.SecretName == resources.KeyspaceSecretName(o.object) &&
 		(o.secret == nil || o.secret.DeletionTimestamp == nil)
 }
 
-func isHeld(s *corev1.Secret) bool { return slices.Contains(s.Finalizers, v1alpha1.FinalizerKeyspace) }
+func secretHasFinalizer(s *corev1.Secret) bool {
+	return slices.Contains(s.Finalizers, v1alpha1.FinalizerKeyspace)
+}
 
 // observeSecretFinalizer determines whether the Secret's finalizer has to be added or removed.
-func (r *Reconciler) observeHold(ctx context.Context, o *observation) error {
-	w := &o.world
-	if w.Finalizer && (w.Deleting || !w.DeleteData) { // the object may be gone soon, so the Secret must be released first
+func (r *Reconciler) observeSecretFinalizer(ctx context.Context, o *observation) error {
+	w := &o.state
+	if w.HasFinalizer && (w.Deleting || !w.DeleteData) { // the object may be gone soon, so the Secret must be released first
 		s, err := kube.Fetch(ctx, r.Live, o.object, resources.KeyspaceSecretName(o.object), &corev1.Secret{})
-		if err != nil || s == nil || !isHeld(s) {
+		if err != nil || s == nil || !secretHasFinalizer(s) {
 			return err
 		}
 		if owner := metav1.GetControllerOf(s); owner == nil || owner.UID == o.object.UID {
-			o.secret, w.SecretHeld = s, true
+			o.secret, w.SecretHasFinalizer = s, true
 		}
 		return nil
 	}
-	if o.secret != nil && !w.SecretTaken && w.Refused == nil && isHeld(o.secret) != o.holdsSecret() {
+	if o.secret != nil && !w.SecretTaken && w.Rejected == nil && secretHasFinalizer(o.secret) != o.secretNeedsFinalizer() {
 		w.SecretDiffers = true
 	}
 	return nil

@@ -23,9 +23,9 @@ import (
 // Limits for repeating the final backup while clients keep writing. The first few attempts run back to back,
 // and the others after a delay.
 const (
-	maxLastBackups   = 12
-	quickLastBackups = 3
-	lastBackupPause  = 10 * time.Minute
+	maxFinalBackups       = 12
+	immediateFinalBackups = 3
+	finalBackupRetryDelay = 10 * time.Minute
 )
 
 const (
@@ -33,50 +33,50 @@ const (
 	purposeDeletion = "deletion"
 	// annotationUsersRevision records, on a final backup, the keyspace's UsersRevision just before the
 	// backup.
-	annotationUsers = "metastore.io/users-revision"
+	annotationUsersRevision = "metastore.io/users-revision"
 )
 
-func wantsLastBackup(k *v1alpha1.MetaStoreKeyspace) bool {
+func wantsFinalBackup(k *v1alpha1.MetaStoreKeyspace) bool {
 	return k.Spec.DeletionPolicy == v1alpha1.KeyspaceBackup && k.Spec.DeletionBackup != nil
 }
 
 // observeFinalBackup finds the newest final backup of a keyspace that is being deleted. If the keyspace has
 // changed since that backup, the result is the next attempt, which does not exist yet.
-func (r *Reconciler) observeLastBackup(ctx context.Context, o *observation) error {
-	w := &o.world
-	if !w.Deleting || w.Present == nil || !wantsLastBackup(o.object) {
+func (r *Reconciler) observeFinalBackup(ctx context.Context, o *observation) error {
+	w := &o.state
+	if !w.Deleting || w.Current == nil || !wantsFinalBackup(o.object) {
 		return nil
 	}
-	begun := cluster.HasBegun(o.object)
-	if !begun && w.Present.Revision != 0 && w.Present.Keys == 0 { // the keyspace is empty and has never had clients
+	bootstrapped := cluster.IsBootstrapped(o.object)
+	if !bootstrapped && w.Current.Revision != 0 && w.Current.Keys == 0 { // the keyspace is empty and has never had clients
 		return nil
 	}
 	secret, err := kube.Fetch(ctx, r.Live, o.object, w.SecretName, &corev1.Secret{})
 	if err != nil {
 		return err
 	}
-	w.SecretTaken = secret != nil && !kube.IsSecretOf(secret, o.object)
-	w.NoAccess = !begun || secret == nil || w.SecretTaken
+	w.SecretTaken = secret != nil && !kube.IsKeyspaceSecret(secret, o.object)
+	w.NoCredentials = !bootstrapped || secret == nil || w.SecretTaken
 	list := &v1alpha1.MetaStoreBackupList{}
 	if err := r.Live.List(ctx, list, client.InNamespace(o.object.Namespace), client.MatchingLabels{v1alpha1.LabelPurpose: purposeDeletion}); err != nil {
 		return fmt.Errorf("list backups: %w", err)
 	}
 	name := fmt.Sprintf("%s-final-%d", w.Name, o.object.DeletionTimestamp.Unix())
 	newest, err := r.findBackup(ctx, o, list.Items, name)
-	for n := 2; err == nil && n <= maxLastBackups; n++ {
+	for n := 2; err == nil && n <= maxFinalBackups; n++ {
 		var next *keyspace.Backup
 		if next, err = r.findBackup(ctx, o, list.Items, fmt.Sprintf("%s-%d", name, n)); err != nil {
 			break
 		}
-		due := newest.Outdated && (n <= quickLastBackups || !o.now.Before(newest.CompletedAt.Add(lastBackupPause)))
+		due := newest.Outdated && (n <= immediateFinalBackups || !o.now.Before(newest.CompletedAt.Add(finalBackupRetryDelay)))
 		if next.State != keyspace.BackupMissing || due {
-			newest, next.Last = next, n == maxLastBackups
+			newest, next.LastAttempt = next, n == maxFinalBackups
 		}
 	}
 	if err != nil {
 		return err
 	}
-	if w.LastBackup = newest; newest.State != keyspace.BackupComplete || newest.Outdated {
+	if w.FinalBackup = newest; newest.State != keyspace.BackupComplete || newest.Outdated {
 		w.NamespaceDeleting, err = kube.NamespaceDeleting(ctx, r.Client, o.object)
 	}
 	return err
@@ -92,13 +92,13 @@ func (r *Reconciler) findBackup(ctx context.Context, o *observation, all []v1alp
 		return out, nil
 	}
 	b := &all[i]
-	out.State, out.Why = keyspace.BackupRunning, "the backup is starting"
+	out.State, out.Message = keyspace.BackupRunning, "the backup is starting"
 	if ready := meta.FindStatusCondition(b.Status.Conditions, v1alpha1.ConditionReady); ready != nil {
-		out.Why = ready.Message
+		out.Message = ready.Message
 	}
 	switch {
 	case b.DeletionTimestamp != nil:
-		out.Why = "the backup is being deleted and will be recreated"
+		out.Message = "the backup is being deleted and will be recreated"
 	case meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionFailed):
 		out.State = keyspace.BackupFailed
 	case meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete):
@@ -107,12 +107,12 @@ func (r *Reconciler) findBackup(ctx context.Context, o *observation, all []v1alp
 			return nil, err
 		}
 		if lost != "" {
-			out.State, out.Why = keyspace.BackupFailed, lost
+			out.State, out.Message = keyspace.BackupFailed, lost
 			break
 		}
 		out.State = keyspace.BackupComplete
 		m := b.Status.Manifest
-		out.Outdated = m == nil || m.Revision < o.world.Present.Revision || b.Annotations[annotationUsers] != o.usersRevision()
+		out.Outdated = m == nil || m.Revision < o.state.Current.Revision || b.Annotations[annotationUsersRevision] != o.usersRevision()
 		if at := b.Status.CompletedAt; at != nil {
 			out.CompletedAt = at.Time
 		}
@@ -121,20 +121,20 @@ func (r *Reconciler) findBackup(ctx context.Context, o *observation, all []v1alp
 }
 
 func (o *observation) usersRevision() string {
-	return strconv.FormatUint(o.world.Present.UsersRevision, 10)
+	return strconv.FormatUint(o.state.Current.UsersRevision, 10)
 }
 
 // createFinalBackup creates the final backup. It has no owner, because it must outlive the keyspace.
-func (r *Reconciler) backUp(ctx context.Context, o *observation) error {
+func (r *Reconciler) createFinalBackup(ctx context.Context, o *observation) error {
 	err := r.Client.Create(ctx, &v1alpha1.MetaStoreBackup{
 		ObjectMeta: metav1.ObjectMeta{
-			Namespace: o.object.Namespace, Name: o.world.LastBackup.Name,
-			Labels: map[string]string{v1alpha1.LabelPurpose: purposeDeletion}, Annotations: map[string]string{annotationUsers: o.usersRevision()},
+			Namespace: o.object.Namespace, Name: o.state.FinalBackup.Name,
+			Labels: map[string]string{v1alpha1.LabelPurpose: purposeDeletion}, Annotations: map[string]string{annotationUsersRevision: o.usersRevision()},
 		},
 		Spec: v1alpha1.MetaStoreBackupSpec{KeyspaceRef: &v1alpha1.KeyspaceRef{Name: o.object.Name}, BackupSettings: *o.object.Spec.DeletionBackup.DeepCopy()},
 	}, client.FieldOwner(resources.FieldManager))
 	if apierrors.IsAlreadyExists(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
-		return kube.ErrOutdated
+		return kube.ErrStale
 	}
 	return err
 }

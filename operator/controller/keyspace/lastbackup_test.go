@@ -38,7 +38,7 @@ func deletedWithBackup(present member.Keyspace) *observation {
 	deleted := metav1.NewTime(time.Unix(1000, 0))
 	o := &observation{now: deleted.Time, object: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "blue", UID: "one", DeletionTimestamp: &deleted}}}
 	o.object.Spec.DeletionPolicy, o.object.Spec.DeletionBackup = v1alpha1.KeyspaceBackup, &v1alpha1.BackupSettings{}
-	o.world = keyspace.World{Name: "a", SecretName: "blue-keyspace", Created: true, Deleting: true, Finalizer: true, DeleteData: true, Present: &present}
+	o.state = keyspace.State{Name: "a", SecretName: "blue-keyspace", Created: true, Deleting: true, HasFinalizer: true, DeleteData: true, Current: &present}
 	return o
 }
 
@@ -69,19 +69,19 @@ func TestNoBackupWithoutTheSecret(t *testing.T) {
 			s.OwnerReferences[0].UID = c.owner
 			r = withObjects(t, s)
 		}
-		if err := r.observeLastBackup(t.Context(), o); err != nil {
+		if err := r.observeFinalBackup(t.Context(), o); err != nil {
 			t.Fatal(err)
 		}
-		if d := keyspace.Next(o.world); d.Reason != c.want {
+		if d := keyspace.Next(o.state); d.Reason != c.want {
 			t.Errorf("%s: got %+v, want %s", c.name, d, c.want)
 		}
 	}
 }
 
 // Clients may keep writing forever, but the number of final backups is limited.
-func TestLastOfManyBackups(t *testing.T) {
+func TestFinalBackupRetryLimit(t *testing.T) {
 	r := withObjects(t, newSecret(deletedWithBackup(member.Keyspace{})))
-	for n := 1; n <= maxLastBackups; n++ {
+	for n := 1; n <= maxFinalBackups; n++ {
 		made := &v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "a-final-1000", Labels: map[string]string{v1alpha1.LabelPurpose: purposeDeletion}}}
 		if n > 1 {
 			made.Name += fmt.Sprint("-", n)
@@ -93,14 +93,14 @@ func TestLastOfManyBackups(t *testing.T) {
 			t.Fatal(err)
 		}
 		o := deletedWithBackup(member.Keyspace{Revision: 99, UsersRevision: 2})
-		if err := r.observeLastBackup(t.Context(), o); err != nil {
+		if err := r.observeFinalBackup(t.Context(), o); err != nil {
 			t.Fatal(err)
 		}
-		d := keyspace.Next(o.world)
-		if n < maxLastBackups && d.Action != keyspace.BackUp {
+		d := keyspace.Next(o.state)
+		if n < maxFinalBackups && d.Action != keyspace.BackUp {
 			t.Errorf("after %d backups, there is no other one: %+v", n, d)
 		}
-		if n == maxLastBackups && !strings.Contains(d.Message, "no further backup will be taken") {
+		if n == maxFinalBackups && !strings.Contains(d.Message, "no further backup will be taken") {
 			t.Errorf("after the last backup: %+v", d)
 		}
 	}

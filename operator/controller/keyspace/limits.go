@@ -13,29 +13,29 @@ import (
 // observeLimits computes the desired limits of the keyspace. They do not depend on the Secret, which a tenant
 // can modify.
 func observeLimits(_ context.Context, o *observation) error {
-	w := &o.world
-	if w.Silent != nil || w.Refused != nil || w.Deleting {
+	w := &o.state
+	if w.Unreachable != nil || w.Rejected != nil || w.Deleting {
 		return nil
 	}
-	asked, err := settings(&o.object.Spec)
+	requested, err := requestedSettings(&o.object.Spec)
 	if err != nil {
 		return err
 	}
-	most := o.limits()
-	w.Wanted, w.Lowered = most.Apply(asked)
-	w.MostQuota = most.QuotaBytes != 0 && w.Wanted.QuotaBytes == most.QuotaBytes
-	if p := w.Present; p != nil && !p.Importing && !p.Corrupt {
-		limited := w.Wanted
+	limits := o.limits()
+	w.Desired, w.Lowered = limits.Apply(requested)
+	w.AtMaxQuota = limits.QuotaBytes != 0 && w.Desired.QuotaBytes == limits.QuotaBytes
+	if p := w.Current; p != nil && !p.Importing && !p.Corrupt {
+		limited := w.Desired
 		limited.ClientCA = p.Settings.ClientCA
 		if !limited.Equal(p.Settings) {
-			w.Limited = &limited
+			w.LimitsUpdate = &limited
 		}
 	}
 	return nil
 }
 
 // requestedSettings returns the settings in the spec. Omitted ones are 0, which selects the server's default.
-func settings(s *v1alpha1.MetaStoreKeyspaceSpec) (out member.KeyspaceSettings, err error) {
+func requestedSettings(s *v1alpha1.MetaStoreKeyspaceSpec) (out member.KeyspaceSettings, err error) {
 	if s.Quota != nil {
 		out.QuotaBytes = s.Quota.Value()
 	}
@@ -46,11 +46,11 @@ func settings(s *v1alpha1.MetaStoreKeyspaceSpec) (out member.KeyspaceSettings, e
 		out.Watchers = *s.Watchers
 	}
 	if s.History != "" {
-		kept, err := time.ParseDuration(s.History)
+		history, err := time.ParseDuration(s.History)
 		if err != nil {
 			return out, fmt.Errorf("parse spec.history: %w", err)
 		}
-		out.HistorySeconds = int64(kept / time.Second)
+		out.HistorySeconds = int64(history / time.Second)
 	}
 	return out, nil
 }
@@ -60,18 +60,18 @@ func (o *observation) limits() (out keyspace.Limits) {
 	if t := o.cluster.Status.EffectiveTuning; t != nil {
 		out.MembersQuotaBytes = t.QuotaBackendBytes
 	}
-	most := o.cluster.Spec.Keyspaces.Limits
-	if most == nil {
+	limits := o.cluster.Spec.Keyspaces.Limits
+	if limits == nil {
 		return out
 	}
-	if most.Quota != nil {
-		out.QuotaBytes = most.Quota.Value()
+	if limits.Quota != nil {
+		out.QuotaBytes = limits.Quota.Value()
 	}
-	if most.RequestsPerSecond != nil {
-		out.RequestsPerSecond = *most.RequestsPerSecond
+	if limits.RequestsPerSecond != nil {
+		out.RequestsPerSecond = *limits.RequestsPerSecond
 	}
-	if most.Watchers != nil {
-		out.Watchers = *most.Watchers
+	if limits.Watchers != nil {
+		out.Watchers = *limits.Watchers
 	}
 	return out
 }

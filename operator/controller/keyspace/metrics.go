@@ -9,24 +9,24 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// notReady has a series only for keyspaces with problems, since there may be thousands.
-var notReady = prometheus.NewGaugeVec(prometheus.GaugeOpts{
+// notReadySinceGauge has a series only for keyspaces with problems, since there may be thousands.
+var notReadySinceGauge = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 	Name: "metastore_operator_keyspace_not_ready_since_timestamp_seconds",
 	Help: "Unix timestamp since which a MetaStoreKeyspace has not been ready. Absent while it is ready or its cluster is hibernated.",
 }, []string{"namespace", "keyspace"})
 
-func init() { metrics.Registry.MustRegister(notReady) }
+func init() { metrics.Registry.MustRegister(notReadySinceGauge) }
 
 // setMetrics updates the metrics from the status of a MetaStoreKeyspace. c is its cluster, or nil. Hibernated
 // clusters are excluded here because the series has no cluster label by which an alert could exclude them.
 func setMetrics(k *v1alpha1.MetaStoreKeyspace, c *v1alpha1.MetaStoreCluster) {
 	ready := meta.FindStatusCondition(k.Status.Conditions, v1alpha1.ConditionReady)
 	if ready == nil || meta.IsStatusConditionTrue(k.Status.Conditions, v1alpha1.ConditionReady) || c != nil && c.Spec.Hibernated {
-		forgetMetrics(types.NamespacedName{Namespace: k.Namespace, Name: k.Name})
+		deleteMetrics(types.NamespacedName{Namespace: k.Namespace, Name: k.Name})
 		return
 	}
-	notReady.WithLabelValues(k.Namespace, k.Name).Set(float64(ready.LastTransitionTime.Unix()))
+	notReadySinceGauge.WithLabelValues(k.Namespace, k.Name).Set(float64(ready.LastTransitionTime.Unix()))
 }
 
 // deleteMetrics deletes the time series of a MetaStoreKeyspace.
-func forgetMetrics(k types.NamespacedName) { notReady.DeleteLabelValues(k.Namespace, k.Name) }
+func deleteMetrics(k types.NamespacedName) { notReadySinceGauge.DeleteLabelValues(k.Namespace, k.Name) }

@@ -13,7 +13,7 @@ func TestKeyspaceOfHibernatedClusterHasNoNotReadySeries(t *testing.T) {
 	k.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse}}
 	for _, hibernated := range []bool{false, true} {
 		setMetrics(k, &v1alpha1.MetaStoreCluster{Spec: v1alpha1.MetaStoreClusterSpec{Hibernated: hibernated}})
-		if existed := notReady.DeleteLabelValues(k.Namespace, k.Name); existed == hibernated {
+		if existed := notReadySinceGauge.DeleteLabelValues(k.Namespace, k.Name); existed == hibernated {
 			t.Errorf("hibernated is %v, and the series exists: %v", hibernated, existed)
 		}
 	}

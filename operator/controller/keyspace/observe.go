@@ -28,22 +28,22 @@ type observation struct {
 	// cluster is nil if the cluster does not exist or is not watched.
 	cluster *v1alpha1.MetaStoreCluster
 	// conn is the connection to the cluster's members. It is empty if the cluster is unavailable.
-	members connection
+	conn connection
 	// secret is nil if the Secret does not exist. credentials is its desired content.
-	secret *corev1.Secret
-	access keyspace.Access
-	world  keyspace.World
+	secret      *corev1.Secret
+	credentials keyspace.Credentials
+	state       keyspace.State
 }
 
 func (r *Reconciler) observe(ctx context.Context, k *v1alpha1.MetaStoreKeyspace) (*observation, error) {
 	o := &observation{now: r.Now(), object: k}
-	o.world = keyspace.World{
+	o.state = keyspace.State{
 		Name: resources.KeyspaceName(k.Namespace, k.Name), SecretName: resources.KeyspaceSecretName(k),
-		DeleteData: k.Spec.DeletionPolicy == v1alpha1.KeyspaceDelete || wantsLastBackup(k), Finalizer: held(k), Deleting: k.DeletionTimestamp != nil,
-		Created: k.Status.Keyspace != "", BackupOwed: wantsLastBackup(k) && k.Status.Keyspace != "" && cluster.HasBegun(k),
+		DeleteData: k.Spec.DeletionPolicy == v1alpha1.KeyspaceDelete || wantsFinalBackup(k), HasFinalizer: hasFinalizer(k), Deleting: k.DeletionTimestamp != nil,
+		Created: k.Status.Keyspace != "", FinalBackupRequired: wantsFinalBackup(k) && k.Status.Keyspace != "" && cluster.IsBootstrapped(k),
 	}
-	for _, look := range []func(context.Context, *observation) error{r.observeBootstrap, r.observeCluster, r.observeAdmission, r.observeKeyspace, observeLimits, r.observeSecret, r.observeHold, r.observeLastBackup} {
-		if err := look(ctx, o); err != nil {
+	for _, observer := range []func(context.Context, *observation) error{r.observeBootstrap, r.observeCluster, r.observeAdmission, r.observeKeyspace, observeLimits, r.observeSecret, r.observeSecretFinalizer, r.observeFinalBackup} {
+		if err := observer(ctx, o); err != nil {
 			return nil, err
 		}
 	}
@@ -52,16 +52,16 @@ func (r *Reconciler) observe(ctx context.Context, k *v1alpha1.MetaStoreKeyspace)
 
 // reject records why the cluster does not serve the object, unless a reason is already recorded. needsUser is
 // true if only the user can resolve it.
-func (o *observation) refuse(person bool, reason, format string, args ...any) {
-	if o.world.Refused == nil {
-		o.world.Refused = &keyspace.Hindrance{Reason: reason, Message: fmt.Sprintf(format, args...), Input: person}
+func (o *observation) reject(needsUser bool, reason, format string, args ...any) {
+	if o.state.Rejected == nil {
+		o.state.Rejected = &keyspace.Blocker{Reason: reason, Message: fmt.Sprintf(format, args...), NeedsUser: needsUser}
 	}
 }
 
 // setUnreachable records why the members cannot be queried, unless a reason is already recorded.
-func (o *observation) silent(reason, format string, args ...any) {
-	if o.world.Silent == nil {
-		o.world.Silent = &keyspace.Hindrance{Reason: reason, Message: fmt.Sprintf(format, args...)}
+func (o *observation) setUnreachable(reason, format string, args ...any) {
+	if o.state.Unreachable == nil {
+		o.state.Unreachable = &keyspace.Blocker{Reason: reason, Message: fmt.Sprintf(format, args...)}
 	}
 }
 
@@ -69,8 +69,8 @@ func (o *observation) silent(reason, format string, args ...any) {
 func (r *Reconciler) observeCluster(ctx context.Context, o *observation) error {
 	key := cluster.KeyOf(o.object)
 	if r.Namespace != "" && key.Namespace != r.Namespace {
-		o.refuse(true, "ClusterNotWatched", "The operator watches only namespace %s, so it does not manage MetaStoreCluster %s", r.Namespace, key)
-		o.silent("ClusterNotWatched", "The operator does not manage MetaStoreCluster %s", key)
+		o.reject(true, "ClusterNotWatched", "The operator watches only namespace %s, so it does not manage MetaStoreCluster %s", r.Namespace, key)
+		o.setUnreachable("ClusterNotWatched", "The operator does not manage MetaStoreCluster %s", key)
 		return nil
 	}
 	for _, reader := range []client.Reader{r.Client, r.Live} { // the cache may not have a new cluster yet
@@ -85,28 +85,28 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observation) error {
 		}
 	}
 	if o.cluster == nil {
-		o.world.ClusterGone = true
-		o.refuse(true, "ClusterMissing", "MetaStoreCluster %s does not exist; create it, or recreate this object with another spec.clusterRef", key)
-		o.silent("ClusterMissing", "MetaStoreCluster %s does not exist", key)
+		o.state.ClusterGone = true
+		o.reject(true, "ClusterMissing", "MetaStoreCluster %s does not exist; create it, or recreate this object with another spec.clusterRef", key)
+		o.setUnreachable("ClusterMissing", "MetaStoreCluster %s does not exist", key)
 		return nil
 	}
 	c := o.cluster
 	available := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionAvailable)
-	o.world.ClusterDeleting = c.DeletionTimestamp != nil
+	o.state.ClusterDeleting = c.DeletionTimestamp != nil
 	switch {
-	case o.world.ClusterDeleting && !(o.world.Deleting && wantsLastBackup(o.object)): // the cluster waits for final keyspace backups before it takes its own
-		o.silent("ClusterDeleting", "MetaStoreCluster %s is being deleted", key)
-	case restoring(c): // writes to a partially restored cluster may be lost, or prevent a rollback
-		o.silent("ClusterRestoring", "MetaStoreCluster %s is being restored", key)
+	case o.state.ClusterDeleting && !(o.state.Deleting && wantsFinalBackup(o.object)): // the cluster waits for final keyspace backups before it takes its own
+		o.setUnreachable("ClusterDeleting", "MetaStoreCluster %s is being deleted", key)
+	case isRestoring(c): // writes to a partially restored cluster may be lost, or prevent a rollback
+		o.setUnreachable("ClusterRestoring", "MetaStoreCluster %s is being restored", key)
 	case available == nil:
-		o.silent("ClusterUnavailable", "MetaStoreCluster %s has not reported a status yet", key)
+		o.setUnreachable("ClusterUnavailable", "MetaStoreCluster %s has not reported a status yet", key)
 	case available.Status != metav1.ConditionTrue:
-		o.silent("ClusterUnavailable", "MetaStoreCluster %s is not available: %s", key, available.Message)
+		o.setUnreachable("ClusterUnavailable", "MetaStoreCluster %s is not available: %s", key, available.Message)
 	}
 	return nil
 }
 
-func restoring(c *v1alpha1.MetaStoreCluster) bool {
+func isRestoring(c *v1alpha1.MetaStoreCluster) bool {
 	return c.Status.Operation != nil && c.Status.Operation.Type == v1alpha1.OperationRestore
 }
 
@@ -114,18 +114,18 @@ func restoring(c *v1alpha1.MetaStoreCluster) bool {
 // always delete its data.
 func (r *Reconciler) observeAdmission(ctx context.Context, o *observation) error {
 	c, key := o.cluster, cluster.KeyOf(o.object)
-	if c == nil || o.world.Deleting && o.world.Created {
+	if c == nil || o.state.Deleting && o.state.Created {
 		return nil
 	}
 	if c.Spec.Keyspaces == nil {
-		o.refuse(true, "KeyspacesDisabled", "Keyspaces are not enabled in MetaStoreCluster %s; set its spec.keyspaces", key)
+		o.reject(true, "KeyspacesDisabled", "Keyspaces are not enabled in MetaStoreCluster %s; set its spec.keyspaces", key)
 		return nil
 	}
 	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: o.object.Namespace}}
-	if resources.AdmitsByLabels(c) {
+	if resources.SelectsNamespacesByLabel(c) {
 		err := r.Live.Get(ctx, client.ObjectKey{Name: o.object.Namespace}, namespace)
 		if apierrors.IsForbidden(err) {
-			o.refuse(true, "NamespaceUnreadable", "The operator is not permitted to read the labels of namespace %s, which "+
+			o.reject(true, "NamespaceUnreadable", "The operator is not permitted to read the labels of namespace %s, which "+
 				"MetaStoreCluster %s uses to select allowed namespaces: %v", o.object.Namespace, key, err)
 			return nil
 		}
@@ -133,62 +133,62 @@ func (r *Reconciler) observeAdmission(ctx context.Context, o *observation) error
 			return fmt.Errorf("get namespace %s: %w", o.object.Namespace, err)
 		}
 	}
-	if !resources.Admits(c, namespace) {
-		o.refuse(true, "NamespaceNotAllowed", "MetaStoreCluster %s does not allow namespace %s; its owner can change that in spec.keyspaces.allowedNamespaces", key, namespace.Name)
+	if !resources.AllowsNamespace(c, namespace) {
+		o.reject(true, "NamespaceNotAllowed", "MetaStoreCluster %s does not allow namespace %s; its owner can change that in spec.keyspaces.allowedNamespaces", key, namespace.Name)
 		return nil
 	}
-	o.world.Unnamed = o.unnamed()
+	o.state.Unroutable = o.routingBlocker()
 	return nil
 }
 
 // routingBlocker returns why the keyspace's DNS name may not route to its cluster, or nil if it does. The
 // cluster's condition may be False briefly while other keyspaces get their names, which does not affect an
 // existing keyspace.
-func (o *observation) unnamed() *keyspace.Hindrance {
+func (o *observation) routingBlocker() *keyspace.Blocker {
 	c, key := o.cluster, cluster.KeyOf(o.object)
 	ready := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionKeyspacesReady)
 	switch {
-	case ready == nil || !o.world.Created && ready.ObservedGeneration != c.Generation:
-		return &keyspace.Hindrance{Reason: "ClusterNotReady", Message: fmt.Sprintf("Waiting for the members of MetaStoreCluster %s to "+
+	case ready == nil || !o.state.Created && ready.ObservedGeneration != c.Generation:
+		return &keyspace.Blocker{Reason: "ClusterNotReady", Message: fmt.Sprintf("Waiting for the members of MetaStoreCluster %s to "+
 			"be configured with the keyspace domains", key)}
-	case ready.Status == metav1.ConditionTrue, o.world.Created && o.now.Before(ready.LastTransitionTime.Add(time.Minute)):
+	case ready.Status == metav1.ConditionTrue, o.state.Created && o.now.Before(ready.LastTransitionTime.Add(time.Minute)):
 		return nil
 	}
-	return &keyspace.Hindrance{Reason: ready.Reason, Message: fmt.Sprintf("MetaStoreCluster %s cannot route clients to its keyspaces: %s", key, ready.Message)}
+	return &keyspace.Blocker{Reason: ready.Reason, Message: fmt.Sprintf("MetaStoreCluster %s cannot route clients to its keyspaces: %s", key, ready.Message)}
 }
 
 // observeKeyspace queries the members for the keyspace's current state.
 func (r *Reconciler) observeKeyspace(ctx context.Context, o *observation) error {
-	w := &o.world
-	w.NeverServed = w.Refused != nil && !w.Created
-	if w.Silent != nil || w.NeverServed || w.Refused != nil && !w.Deleting || w.Deleting && !w.Finalizer {
+	w := &o.state
+	w.NeverServed = w.Rejected != nil && !w.Created
+	if w.Unreachable != nil || w.NeverServed || w.Rejected != nil && !w.Deleting || w.Deleting && !w.HasFinalizer {
 		return nil
 	}
 	key := cluster.KeyOf(o.object)
 	var err error
-	if o.members, err = r.connect(ctx, o.cluster); err != nil {
+	if o.conn, err = r.connect(ctx, o.cluster); err != nil {
 		return fmt.Errorf("connect to MetaStoreCluster %s: %w", key, err)
 	}
 	if o.lacksCertificates() {
-		o.refuse(false, "MembersChanging", "Waiting for all members of MetaStoreCluster %s to have certificates", key)
+		o.reject(false, "MembersChanging", "Waiting for all members of MetaStoreCluster %s to have certificates", key)
 	}
-	if err := o.members.failed; err != nil {
-		o.silent("MembersUnreachable", "The members of MetaStoreCluster %s are unreachable: %v", key, err)
+	if err := o.conn.lastErr; err != nil {
+		o.setUnreachable("MembersUnreachable", "The members of MetaStoreCluster %s are unreachable: %v", key, err)
 		return nil
 	}
-	present, err := o.members.members.Keyspace(ctx, o.members.Endpoints, o.world.Name)
+	present, err := o.conn.client.Keyspace(ctx, o.conn.Endpoints, o.state.Name)
 	switch {
 	case err == nil:
-		o.world.Present = &present
+		o.state.Current = &present
 	case errors.Is(err, member.ErrKeyspaceDeleted):
-		return r.observeDeleted(ctx, o)
-	case errors.Is(err, member.ErrNoKeyspace):
-	case errors.Is(err, member.ErrNoKeyspaces):
-		o.world.ClusterGone = true
-		o.refuse(true, "VersionTooOld", "The version of MetaStoreCluster %s does not support keyspaces; upgrade it", key)
+		return r.observeSoftDeleted(ctx, o)
+	case errors.Is(err, member.ErrKeyspaceNotFound):
+	case errors.Is(err, member.ErrKeyspacesUnsupported):
+		o.state.ClusterGone = true
+		o.reject(true, "VersionTooOld", "The version of MetaStoreCluster %s does not support keyspaces; upgrade it", key)
 	default:
-		r.failed(o.cluster, o.members, err)
-		o.silent("MembersUnreachable", "The members of MetaStoreCluster %s are unreachable: %v", key, err)
+		r.markUnreachable(o.cluster, o.conn, err)
+		o.setUnreachable("MembersUnreachable", "The members of MetaStoreCluster %s are unreachable: %v", key, err)
 	}
 	return nil
 }
@@ -197,8 +197,8 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observation) error 
 // keyspace is then left unchanged. Otherwise, losing the cluster's Secret would open its keyspaces to
 // everyone.
 func (o *observation) lacksCertificates() bool {
-	if o.members.ClientTLS != v1alpha1.TLSDisabled {
-		return len(o.members.Authorities) == 0
+	if o.conn.ClientTLS != v1alpha1.TLSDisabled {
+		return len(o.conn.CABundle) == 0
 	}
 	tls := o.cluster.Spec.TLS
 	return tls != nil && tls.Client != nil && tls.Client.Mode != v1alpha1.TLSDisabled
@@ -206,8 +206,8 @@ func (o *observation) lacksCertificates() bool {
 
 // observeSecret compares the Secret with its desired content.
 func (r *Reconciler) observeSecret(ctx context.Context, o *observation) (err error) {
-	w := &o.world
-	if w.Silent != nil || w.Refused != nil || w.Deleting {
+	w := &o.state
+	if w.Unreachable != nil || w.Rejected != nil || w.Deleting {
 		return nil
 	}
 	if o.secret, err = kube.Fetch(ctx, r.Live, o.object, w.SecretName, &corev1.Secret{}); err != nil {
@@ -221,20 +221,20 @@ func (r *Reconciler) observeSecret(ctx context.Context, o *observation) (err err
 		data = o.secret.Data
 	}
 	var trusted []byte
-	if w.Present != nil {
-		trusted = w.Present.Settings.ClientCA
+	if w.Current != nil {
+		trusted = w.Current.Settings.ClientCA
 	}
-	secure := o.members.ClientTLS != v1alpha1.TLSDisabled
+	secure := o.conn.ClientTLS != v1alpha1.TLSDisabled
 	endpoint := endpoint(resources.KeyspaceHost(o.cluster, w.Name), secure)
-	if o.access, err = keyspace.ReadAccess(data).Renewed(w.Name, endpoint, o.members.Authorities, trusted, r.Certificates, o.now); err != nil {
+	if o.credentials, err = keyspace.ReadCredentials(data).Renewed(w.Name, endpoint, o.conn.CABundle, trusted, r.Certificates, o.now); err != nil {
 		return err
 	}
-	w.SecretDiffers = o.secret == nil || !metav1.IsControlledBy(o.secret, o.object) || !o.access.Holds(data)
-	if w.SecretDiffers && r.writes.contested(o.object.UID, o.now) {
-		o.refuse(true, "SecretContested", "Another client keeps reverting the operator's changes to Secret %s; find and stop it", w.SecretName)
+	w.SecretDiffers = o.secret == nil || !metav1.IsControlledBy(o.secret, o.object) || !o.credentials.StoredIn(data)
+	if w.SecretDiffers && r.secretWrites.exceeded(o.object.UID, o.now) {
+		o.reject(true, "SecretContested", "Another client keeps reverting the operator's changes to Secret %s; find and stop it", w.SecretName)
 	}
-	if o.closes() {
-		w.Wanted.ClientCA, w.BundleTooLarge = o.access.ClientCA(trusted)
+	if o.requiresClientCert() {
+		w.Desired.ClientCA, w.BundleTooLarge = o.credentials.ClientCA(trusted)
 	}
 	return nil
 }
@@ -243,12 +243,12 @@ func (r *Reconciler) observeSecret(ctx context.Context, o *observation) (err err
 //
 // While the members accept both TLS and plaintext, an open keyspace stays open. This lets clients migrate one
 // at a time when TLS is enabled on a cluster.
-func (o *observation) closes() bool {
-	switch o.members.ClientTLS {
+func (o *observation) requiresClientCert() bool {
+	switch o.conn.ClientTLS {
 	case v1alpha1.TLSRequired:
 		return true
 	case v1alpha1.TLSPermissive:
-		return o.world.Present == nil || len(o.world.Present.Settings.ClientCA) > 0
+		return o.state.Current == nil || len(o.state.Current.Settings.ClientCA) > 0
 	}
 	return false
 }

@@ -14,7 +14,7 @@ import (
 
 // The members are neither queried nor written to while their cluster is unavailable, being restored or being
 // deleted.
-func TestClustersThatAreNotAsked(t *testing.T) {
+func TestBusyClustersAreNotQueried(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := v1alpha1.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
@@ -50,12 +50,12 @@ func TestClustersThatAreNotAsked(t *testing.T) {
 		if err := r.observeCluster(t.Context(), o); err != nil {
 			t.Fatal(err)
 		}
-		silent := o.world.Silent
+		silent := o.state.Unreachable
 		if silent == nil {
-			silent = &keyspace.Hindrance{}
+			silent = &keyspace.Blocker{}
 		}
-		if silent.Reason != want || o.world.ClusterGone != (want == "ClusterMissing") {
-			t.Errorf("%q: got %+v, gone %t", want, silent, o.world.ClusterGone)
+		if silent.Reason != want || o.state.ClusterGone != (want == "ClusterMissing") {
+			t.Errorf("%q: got %+v, gone %t", want, silent, o.state.ClusterGone)
 		}
 	}
 }

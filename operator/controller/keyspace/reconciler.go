@@ -61,23 +61,23 @@ type Reconciler struct {
 	Events    events.EventRecorder
 	// Requeue holds the requeue intervals. There may be thousands of keyspaces, and watches cover changes to
 	// them and their clusters, so Waiting and Idle are longer than for other controllers.
-	Pace kube.Pace
+	Requeue kube.RequeueIntervals
 	// Now returns the current time. Tests replace it.
 	Now func() time.Time
 	// Concurrency is the maximum number of concurrent reconciles.
 	Concurrency int
 
-	connections connections
-	writes      writes
+	connections  connectionCache
+	secretWrites writeLimiter
 	// optionalCache caches the MetaStoreKeyspaces. It is nil without a manager.
-	late *kube.LateCache
+	optionalCache *kube.OptionalCache
 }
 
 // SetupWithManager registers the reconciler and its watches.
 func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
-	r.Events = kube.ShortenNotes(r.Events)
+	r.Events = kube.TruncateNotes(r.Events)
 	var err error
-	if r.late, err = kube.NewLateCache(mgr, r.Namespace); err != nil {
+	if r.optionalCache, err = kube.NewOptionalCache(mgr, r.Namespace); err != nil {
 		return err
 	}
 	self := func(_ context.Context, o client.Object) []reconcile.Request {
@@ -85,71 +85,71 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 	}
 	return ctrl.NewControllerManagedBy(mgr).
 		Named("metastorekeyspace").
-		WatchesRawSource(r.late.Source(&v1alpha1.MetaStoreKeyspace{}, self, predicate.Or(predicate.GenerationChangedPredicate{}, predicate.AnnotationChangedPredicate{}))).
-		Watches(&v1alpha1.MetaStoreCluster{}, handler.EnqueueRequestsFromMapFunc(r.keyspacesOf), builder.WithPredicates(changes(matters))).
-		Watches(&v1alpha1.MetaStoreCluster{}, handler.EnqueueRequestsFromMapFunc(r.waitingFor), builder.WithPredicates(changes(getsReady))).
+		WatchesRawSource(r.optionalCache.Source(&v1alpha1.MetaStoreKeyspace{}, self, predicate.Or(predicate.GenerationChangedPredicate{}, predicate.AnnotationChangedPredicate{}))).
+		Watches(&v1alpha1.MetaStoreCluster{}, handler.EnqueueRequestsFromMapFunc(r.mapToAllKeyspaces), builder.WithPredicates(clusterUpdates(affectsAllKeyspaces))).
+		Watches(&v1alpha1.MetaStoreCluster{}, handler.EnqueueRequestsFromMapFunc(r.mapToUnreadyKeyspaces), builder.WithPredicates(clusterUpdates(mayUnblockKeyspaces))).
 		// Only the metadata of Secrets is cached, never their content.
-		WatchesMetadata(&corev1.Secret{}, handler.EnqueueRequestsFromMapFunc(r.trusting), builder.WithPredicates(predicate.ResourceVersionChangedPredicate{})).
+		WatchesMetadata(&corev1.Secret{}, handler.EnqueueRequestsFromMapFunc(r.mapCertificateSecret), builder.WithPredicates(predicate.ResourceVersionChangedPredicate{})).
 		WatchesMetadata(&corev1.Secret{}, handler.EnqueueRequestForOwner(mgr.GetScheme(), mgr.GetRESTMapper(), &v1alpha1.MetaStoreKeyspace{}, handler.OnlyControllerOwner())).
-		WithOptions(r.Pace.Options(r.Concurrency)).
+		WithOptions(r.Requeue.Options(r.Concurrency)).
 		Complete(r)
 }
 
 // clusterUpdates returns a predicate that passes only the matching cluster updates. Other updates occur every
 // few seconds.
-func changes(which func(was, is *v1alpha1.MetaStoreCluster) bool) predicate.Predicate {
+func clusterUpdates(match func(before, after *v1alpha1.MetaStoreCluster) bool) predicate.Predicate {
 	return predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
-		was, ok := e.ObjectOld.(*v1alpha1.MetaStoreCluster)
-		is, good := e.ObjectNew.(*v1alpha1.MetaStoreCluster)
-		return ok && good && which(was, is)
+		before, ok := e.ObjectOld.(*v1alpha1.MetaStoreCluster)
+		after, good := e.ObjectNew.(*v1alpha1.MetaStoreCluster)
+		return ok && good && match(before, after)
 	}}
 }
 
 // affectsAllKeyspaces reports whether an update concerns every keyspace of the cluster.
-func matters(was, is *v1alpha1.MetaStoreCluster) bool {
-	return was.Generation != is.Generation || was.Status.ClusterID != is.Status.ClusterID || restoring(was) != restoring(is) ||
-		differ(was, is, v1alpha1.ConditionAvailable) || differ(was, is, v1alpha1.ConditionTLSReady)
+func affectsAllKeyspaces(before, after *v1alpha1.MetaStoreCluster) bool {
+	return before.Generation != after.Generation || before.Status.ClusterID != after.Status.ClusterID || isRestoring(before) != isRestoring(after) ||
+		conditionChanged(before, after, v1alpha1.ConditionAvailable) || conditionChanged(before, after, v1alpha1.ConditionTLSReady)
 }
 
 // mayUnblockKeyspaces reports whether an update may be what an unready keyspace is waiting for. Such updates
 // are frequent while many keyspaces are being created.
-func getsReady(was, is *v1alpha1.MetaStoreCluster) bool {
-	return differ(was, is, v1alpha1.ConditionKeyspacesReady) || differ(was, is, v1alpha1.ConditionUpToDate)
+func mayUnblockKeyspaces(before, after *v1alpha1.MetaStoreCluster) bool {
+	return conditionChanged(before, after, v1alpha1.ConditionKeyspacesReady) || conditionChanged(before, after, v1alpha1.ConditionUpToDate)
 }
 
-func differ(a, b *v1alpha1.MetaStoreCluster, conditionType string) bool {
+func conditionChanged(a, b *v1alpha1.MetaStoreCluster, conditionType string) bool {
 	return meta.IsStatusConditionTrue(a.Status.Conditions, conditionType) != meta.IsStatusConditionTrue(b.Status.Conditions, conditionType)
 }
 
 // mapCertificateSecret maps the Secret with a cluster's member certificates to the cluster's keyspaces. The
 // members switch to a new CA minutes after it appears in this Secret, and keyspace clients must trust it by
 // then.
-func (r *Reconciler) trusting(ctx context.Context, s client.Object) []reconcile.Request {
-	of := s.GetLabels()[kube.LabelInstance]
-	first := resources.CertificatesName(of)
-	if name := s.GetName(); of == "" || name != first && name != resources.SecondSecretName(of, first) {
+func (r *Reconciler) mapCertificateSecret(ctx context.Context, s client.Object) []reconcile.Request {
+	clusterName := s.GetLabels()[kube.LabelInstance]
+	first := resources.CertificatesName(clusterName)
+	if name := s.GetName(); clusterName == "" || name != first && name != resources.FallbackSecretName(clusterName, first) {
 		return nil
 	}
-	return r.keyspacesOf(ctx, &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: s.GetNamespace(), Name: of}})
+	return r.mapToAllKeyspaces(ctx, &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: s.GetNamespace(), Name: clusterName}})
 }
 
 // mapToAllKeyspaces maps a changed cluster to all of its MetaStoreKeyspaces. It also invalidates the cached
 // connection, which may have changed too.
-func (r *Reconciler) keyspacesOf(ctx context.Context, c client.Object) []reconcile.Request {
-	r.connections.forget(client.ObjectKeyFromObject(c), r.Now())
+func (r *Reconciler) mapToAllKeyspaces(ctx context.Context, c client.Object) []reconcile.Request {
+	r.connections.invalidate(client.ObjectKeyFromObject(c), r.Now())
 	return r.requests(ctx, c, func(*v1alpha1.MetaStoreKeyspace) bool { return true })
 }
 
 // mapToUnreadyKeyspaces maps a cluster to its MetaStoreKeyspaces that are not ready.
-func (r *Reconciler) waitingFor(ctx context.Context, c client.Object) []reconcile.Request {
+func (r *Reconciler) mapToUnreadyKeyspaces(ctx context.Context, c client.Object) []reconcile.Request {
 	return r.requests(ctx, c, func(k *v1alpha1.MetaStoreKeyspace) bool {
 		return !meta.IsStatusConditionTrue(k.Status.Conditions, v1alpha1.ConditionReady)
 	})
 }
 
-func (r *Reconciler) requests(ctx context.Context, c client.Object, which func(*v1alpha1.MetaStoreKeyspace) bool) []reconcile.Request {
+func (r *Reconciler) requests(ctx context.Context, c client.Object, match func(*v1alpha1.MetaStoreKeyspace) bool) []reconcile.Request {
 	list := &v1alpha1.MetaStoreKeyspaceList{}
-	err := r.keyspaces(ctx).List(ctx, list, client.InNamespace(r.Namespace), client.UnsafeDisableDeepCopy)
+	err := r.keyspaceReader(ctx).List(ctx, list, client.InNamespace(r.Namespace), client.UnsafeDisableDeepCopy)
 	if meta.IsNoMatchError(err) || apierrors.IsForbidden(err) {
 		return nil // the CRDs or RBAC rules are older than the operator
 	}
@@ -159,7 +159,7 @@ func (r *Reconciler) requests(ctx context.Context, c client.Object, which func(*
 	}
 	var out []reconcile.Request
 	for i := range list.Items {
-		if k := &list.Items[i]; cluster.KeyOf(k) == client.ObjectKeyFromObject(c) && which(k) {
+		if k := &list.Items[i]; cluster.KeyOf(k) == client.ObjectKeyFromObject(c) && match(k) {
 			out = append(out, reconcile.Request{NamespacedName: client.ObjectKeyFromObject(k)})
 		}
 	}
@@ -167,15 +167,15 @@ func (r *Reconciler) requests(ctx context.Context, c client.Object, which func(*
 }
 
 // keyspaceReader returns the reader to use for MetaStoreKeyspaces.
-func (r *Reconciler) keyspaces(ctx context.Context) client.Reader {
-	return r.late.Reader(ctx, &v1alpha1.MetaStoreKeyspace{}, r.Live)
+func (r *Reconciler) keyspaceReader(ctx context.Context) client.Reader {
+	return r.optionalCache.Reader(ctx, &v1alpha1.MetaStoreKeyspace{}, r.Live)
 }
 
 // Reconcile executes at most one step for a keyspace, and updates its status.
 func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result, error) {
 	k := &v1alpha1.MetaStoreKeyspace{}
-	if err := r.keyspaces(ctx).Get(ctx, req.NamespacedName, k); err != nil {
-		forgetMetrics(req.NamespacedName)
+	if err := r.keyspaceReader(ctx).Get(ctx, req.NamespacedName, k); err != nil {
+		deleteMetrics(req.NamespacedName)
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
 	kube.WarnOfInvalidValues(r.Events, k)
@@ -183,21 +183,21 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	if err != nil {
 		return ctrl.Result{}, fmt.Errorf("observe state: %w", err)
 	}
-	d := keyspace.Next(o.world)
+	d := keyspace.Next(o.state)
 	actErr := r.act(ctx, o, d)
-	if o.world.Deleting && actErr == nil && d.Action == keyspace.DropFinalizer {
+	if o.state.Deleting && actErr == nil && d.Action == keyspace.RemoveFinalizer {
 		return ctrl.Result{}, nil // the object is gone
 	}
-	if err := r.report(ctx, o, d, actErr); err != nil {
+	if err := r.updateStatus(ctx, o, d, actErr); err != nil {
 		return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 	}
 	switch {
-	case kube.IsOutdated(actErr), actErr == nil && d.Action != keyspace.Nothing:
-		return ctrl.Result{RequeueAfter: r.Pace.Step}, nil
+	case kube.IsStale(actErr), actErr == nil && d.Action != keyspace.Nothing:
+		return ctrl.Result{RequeueAfter: r.Requeue.AfterStep}, nil
 	case actErr != nil:
 		return ctrl.Result{}, actErr
 	case d.Ready: // prioritize keyspaces that have work left
-		return ctrl.Result{RequeueAfter: r.Pace.Steady, Priority: ptr.To(handler.LowPriority)}, nil
+		return ctrl.Result{RequeueAfter: r.Requeue.Idle, Priority: ptr.To(handler.LowPriority)}, nil
 	}
-	return ctrl.Result{RequeueAfter: r.Pace.Busy}, nil
+	return ctrl.Result{RequeueAfter: r.Requeue.Waiting}, nil
 }

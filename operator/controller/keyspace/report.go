@@ -23,20 +23,20 @@ import (
 )
 
 // updateStatus computes the status, and writes it if it has changed.
-func (r *Reconciler) report(ctx context.Context, o *observation, d keyspace.Decision, actErr error) error {
-	if kube.IsOutdated(actErr) {
+func (r *Reconciler) updateStatus(ctx context.Context, o *observation, d keyspace.Decision, actErr error) error {
+	if kube.IsStale(actErr) {
 		return nil // the next reconcile retries
 	}
 	updated := o.object.DeepCopy()
 	s := &updated.Status
 	s.ObservedGeneration = o.object.Generation
-	has := o.world.Present != nil && d.Action != keyspace.Delete || d.Action == keyspace.Create && actErr == nil
-	if has && !o.world.FoundData() && !o.world.ContentsUnknown() { // until the bootstrap is skipped, existing data must not look like this object's
-		s.Keyspace = o.world.Name
+	exists := o.state.Current != nil && d.Action != keyspace.Delete || d.Action == keyspace.Create && actErr == nil
+	if exists && !o.state.HasUnexpectedData() && !o.state.ContentsUnknown() { // until the bootstrap is skipped, existing data must not look like this object's
+		s.Keyspace = o.state.Name
 		s.SecretName = o.secretToReport()
 	}
-	if p := o.world.Present; p != nil && o.access.Endpoint != "" {
-		if o.world.Awaits == nil {
+	if p := o.state.Current; p != nil && o.credentials.Endpoint != "" {
+		if o.state.PendingRestore == nil {
 			s.Endpoints = o.endpoints()
 		}
 		s.SizeBytes, s.QuotaBytes = sizeToReport(s.SizeBytes, p), max(0, p.QuotaBytes)
@@ -44,7 +44,7 @@ func (r *Reconciler) report(ctx context.Context, o *observation, d keyspace.Deci
 	o.setConditions(s, d, actErr)
 	setMetrics(updated, o.cluster)
 	changed := !equality.Semantic.DeepEqual(o.object.Status, *s)
-	if p := o.world.Present; p != nil && p.Revision != s.Revision && (changed || !o.now.Before(lastReport(o.object).Add(revisionPause))) {
+	if p := o.state.Current; p != nil && p.Revision != s.Revision && (changed || !o.now.Before(lastStatusUpdate(o.object).Add(revisionUpdateInterval))) {
 		s.Revision, changed = p.Revision, true
 	}
 	if !changed {
@@ -53,34 +53,34 @@ func (r *Reconciler) report(ctx context.Context, o *observation, d keyspace.Deci
 	if err := r.Client.Status().Patch(ctx, updated, client.MergeFrom(o.object), client.FieldOwner(resources.FieldManager)); err != nil {
 		return client.IgnoreNotFound(err)
 	}
-	if p := o.world.Present; p != nil && p.Revision > 1 && !o.world.Created && s.Keyspace != "" && o.world.Awaits == nil {
+	if p := o.state.Current; p != nil && p.Revision > 1 && !o.state.Created && s.Keyspace != "" && o.state.PendingRestore == nil {
 		r.Events.Eventf(o.object, nil, corev1.EventTypeWarning, "DataFound", "Continue",
-			"Adopted the existing keyspace %s and its data; if the data is not yours, delete this object with deletionPolicy Delete and recreate it", o.world.Name)
+			"Adopted the existing keyspace %s and its data; if the data is not yours, delete this object with deletionPolicy Delete and recreate it", o.state.Name)
 	}
-	was, is := meta.FindStatusCondition(o.object.Status.Conditions, v1alpha1.ConditionStalled), meta.FindStatusCondition(s.Conditions, v1alpha1.ConditionStalled)
-	if is != nil && (was == nil || was.Reason != is.Reason) {
-		r.Events.Eventf(o.object, nil, corev1.EventTypeWarning, is.Reason, "Stalled", "%s", is.Message)
+	before, after := meta.FindStatusCondition(o.object.Status.Conditions, v1alpha1.ConditionStalled), meta.FindStatusCondition(s.Conditions, v1alpha1.ConditionStalled)
+	if after != nil && (before == nil || before.Reason != after.Reason) {
+		r.Events.Eventf(o.object, nil, corev1.EventTypeWarning, after.Reason, "Stalled", "%s", after.Message)
 	}
 	return nil
 }
 
 // secretToReport returns the name of the clients' Secret for the status, or "" if they have none.
 func (o *observation) secretToReport() string {
-	switch w := &o.world; {
+	switch w := &o.state; {
 	case w.SecretTaken && o.object.Spec.Bootstrap == nil: // with a bootstrap restore, the name also records its completion
 		return ""
-	case w.SecretTaken, w.Awaits != nil, w.Deleting && !cluster.HasBegun(o.object):
+	case w.SecretTaken, w.PendingRestore != nil, w.Deleting && !cluster.IsBootstrapped(o.object):
 		return o.object.Status.SecretName
 	}
-	return o.world.SecretName
+	return o.state.SecretName
 }
 
 // revisionUpdateInterval is how long status.revision stays unchanged if nothing else changes. It is slightly
 // shorter than the periodic reconcile interval, so that each periodic reconcile can update it.
-const revisionPause = 5*time.Minute - 10*time.Second
+const revisionUpdateInterval = 5*time.Minute - 10*time.Second
 
 // lastStatusUpdate returns when the operator last changed the status, according to managedFields.
-func lastReport(k *v1alpha1.MetaStoreKeyspace) time.Time {
+func lastStatusUpdate(k *v1alpha1.MetaStoreKeyspace) time.Time {
 	var last time.Time
 	for _, m := range k.ManagedFields {
 		if m.Manager == resources.FieldManager && m.Subresource == "status" && m.Time != nil && m.Time.After(last) {
@@ -93,8 +93,8 @@ func lastReport(k *v1alpha1.MetaStoreKeyspace) time.Time {
 // sizeToReport returns the previously reported size until the actual size differs by 1% of the quota, or at
 // least 1 MiB. Thousands of keyspaces change constantly, and each update is a write to the API server.
 func sizeToReport(reported int64, p *member.Keyspace) int64 {
-	const least = 1 << 20
-	if reported != 0 && max(reported-p.SizeBytes, p.SizeBytes-reported) < max(least, p.QuotaBytes/100) {
+	const minChangeBytes = 1 << 20
+	if reported != 0 && max(reported-p.SizeBytes, p.SizeBytes-reported) < max(minChangeBytes, p.QuotaBytes/100) {
 		return reported
 	}
 	return p.SizeBytes
@@ -103,12 +103,12 @@ func sizeToReport(reported int64, p *member.Keyspace) int64 {
 // endpoints returns the client URLs. An additional domain is not published until all members are configured
 // with it, because the others would route its clients to the default keyspace.
 func (o *observation) endpoints() []string {
-	out := []string{o.access.Endpoint}
+	out := []string{o.credentials.Endpoint}
 	c := o.cluster
 	upToDate := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionUpToDate)
 	known := upToDate != nil && upToDate.Status == metav1.ConditionTrue && upToDate.ObservedGeneration == c.Generation
 	for _, domain := range c.Spec.Keyspaces.Domains {
-		url := endpoint(o.world.Name+"."+domain, strings.HasPrefix(o.access.Endpoint, "https:"))
+		url := endpoint(o.state.Name+"."+domain, strings.HasPrefix(o.credentials.Endpoint, "https:"))
 		if known || slices.Contains(o.object.Status.Endpoints, url) {
 			out = append(out, url)
 		}
@@ -127,7 +127,7 @@ func (o *observation) setConditions(s *v1alpha1.MetaStoreKeyspaceStatus, d keysp
 		reason, message = "ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
 		stalled = apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)
 	}
-	if c, known := o.isolated(); known {
+	if c, known := o.isolatedCondition(); known {
 		set(v1alpha1.ConditionIsolated, c)
 	}
 	if d.Ready {
@@ -147,31 +147,31 @@ func (o *observation) setConditions(s *v1alpha1.MetaStoreKeyspaceStatus, d keysp
 
 // isolatedCondition computes the Isolated condition. known is false if the keyspace does not exist or could
 // not be read.
-func (o *observation) isolated() (c metav1.Condition, known bool) {
-	if o.world.Present == nil || o.access.Endpoint == "" {
+func (o *observation) isolatedCondition() (c metav1.Condition, known bool) {
+	if o.state.Current == nil || o.credentials.Endpoint == "" {
 		return c, false
 	}
-	status, of := &o.cluster.Status, cluster.KeyOf(o.object)
+	status, clusterKey := &o.cluster.Status, cluster.KeyOf(o.object)
 	tls := o.cluster.Spec.TLS
-	certificates := o.members.ClientTLS == v1alpha1.TLSRequired && tls != nil && tls.Client != nil && tls.Client.ClientCertificates == v1alpha1.ClientCertificatesRequired
+	certificates := o.conn.ClientTLS == v1alpha1.TLSRequired && tls != nil && tls.Client != nil && tls.Client.ClientCertificates == v1alpha1.ClientCertificatesRequired
 	defaultOpen := !certificates && (status.Auth == nil || !status.Auth.Enabled)
 	switch {
-	case o.members.ClientTLS == v1alpha1.TLSDisabled:
+	case o.conn.ClientTLS == v1alpha1.TLSDisabled:
 		return kube.False("NoTLS", fmt.Sprintf("Anyone who can reach the members can use the keyspace, because MetaStoreCluster %s "+
-			"has no client TLS; its owner can set spec.tls.client", of)), true
-	case len(o.world.Present.Settings.ClientCA) == 0:
+			"has no client TLS; its owner can set spec.tls.client", clusterKey)), true
+	case len(o.state.Current.Settings.ClientCA) == 0:
 		return kube.False("OpenDuringChange", fmt.Sprintf("Anyone who can reach the members can use the keyspace until "+
-			"spec.tls.client.mode of MetaStoreCluster %s is Required", of)), true
+			"spec.tls.client.mode of MetaStoreCluster %s is Required", clusterKey)), true
 	case defaultOpen && (status.TLS == nil || !status.TLS.Administrators):
 		return kube.False("AdministrationOpen", fmt.Sprintf("Anyone who can reach the members can administer all keyspaces of "+
-			"MetaStoreCluster %s; its owner can set spec.auth", of)), true
+			"MetaStoreCluster %s; its owner can set spec.auth", clusterKey)), true
 	case defaultOpen:
 		return kube.False("DefaultOpen", fmt.Sprintf("Anyone who can reach the members of MetaStoreCluster %s can remove them or "+
 			"exhaust their quota through the default keyspace; its owner can set spec.auth, or set spec.tls.client.mode and "+
-			"clientCertificates to Required", of)), true
+			"clientCertificates to Required", clusterKey)), true
 	case (status.TLS == nil || status.TLS.Modes.Peer != v1alpha1.TLSRequired) && !meta.IsStatusConditionTrue(status.Conditions, v1alpha1.ConditionNetworkPolicyReady):
 		return kube.False("PeersOpen", fmt.Sprintf("Anyone who can reach port %d can impersonate a member of MetaStoreCluster %s; "+
-			"its owner can set spec.tls.peer or spec.networkPolicy", resources.PeerPort, of)), true
+			"its owner can set spec.tls.peer or spec.networkPolicy", resources.PeerPort, clusterKey)), true
 	}
-	return kube.True("ClientCertificates", fmt.Sprintf("Only clients with a certificate from Secret %s can connect", o.world.SecretName)), true
+	return kube.True("ClientCertificates", fmt.Sprintf("Only clients with a certificate from Secret %s can connect", o.state.SecretName)), true
 }

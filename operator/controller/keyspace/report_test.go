@@ -42,16 +42,16 @@ func TestIsolated(t *testing.T) {
 		{"users", v1alpha1.TLSPermissive, false, changes{users, peers}, "ClientCertificates"},
 		{"certificates", v1alpha1.TLSRequired, false, changes{required, policy}, "ClientCertificates"},
 	} {
-		o := &observation{object: &v1alpha1.MetaStoreKeyspace{}, cluster: &v1alpha1.MetaStoreCluster{}, access: keyspace.Access{Endpoint: "x"}}
-		o.members.Connection = &cluster.Connection{ClientTLS: c.mode}
-		o.world.Present = &member.Keyspace{}
+		o := &observation{object: &v1alpha1.MetaStoreKeyspace{}, cluster: &v1alpha1.MetaStoreCluster{}, credentials: keyspace.Credentials{Endpoint: "x"}}
+		o.conn.Connection = &cluster.Connection{ClientTLS: c.mode}
+		o.state.Current = &member.Keyspace{}
 		if !c.open {
-			o.world.Present.Settings.ClientCA = []byte("authority")
+			o.state.Current.Settings.ClientCA = []byte("authority")
 		}
 		for _, change := range c.cluster {
 			change(o.cluster)
 		}
-		got, known := o.isolated()
+		got, known := o.isolatedCondition()
 		if !known || got.Reason != c.want || (got.Status == metav1.ConditionTrue) != (c.want == "ClientCertificates") {
 			t.Errorf("%s: got %+v", c.name, got)
 		}
@@ -60,7 +60,7 @@ func TestIsolated(t *testing.T) {
 
 // A keyspace requires client certificates once all members require TLS. Until then, an open keyspace stays
 // open.
-func TestAKeyspaceClosesWithoutCuttingClientsOff(t *testing.T) {
+func TestEnablingTLSDoesNotLockOutClients(t *testing.T) {
 	open, shut := &member.Keyspace{}, &member.Keyspace{Settings: member.KeyspaceSettings{ClientCA: []byte("authority")}}
 	for _, c := range []struct {
 		mode   v1alpha1.TLSMode
@@ -71,8 +71,8 @@ func TestAKeyspaceClosesWithoutCuttingClientsOff(t *testing.T) {
 		{v1alpha1.TLSRequired, map[*member.Keyspace]bool{nil: true, open: true, shut: true}},
 	} {
 		for present, want := range c.closes {
-			o := &observation{members: connection{Connection: &cluster.Connection{ClientTLS: c.mode}}, world: keyspace.World{Present: present}}
-			if got := o.closes(); got != want {
+			o := &observation{conn: connection{Connection: &cluster.Connection{ClientTLS: c.mode}}, state: keyspace.State{Current: present}}
+			if got := o.requiresClientCert(); got != want {
 				t.Errorf("%s, %+v: got %v", c.mode, present, got)
 			}
 		}
@@ -80,7 +80,7 @@ func TestAKeyspaceClosesWithoutCuttingClientsOff(t *testing.T) {
 }
 
 // Losing the certificates of a TLS cluster must not open its keyspaces.
-func TestMissingCertificatesOpenNothing(t *testing.T) {
+func TestMissingCertificatesDoNotOpenKeyspaces(t *testing.T) {
 	for _, c := range []struct {
 		wanted, have v1alpha1.TLSMode
 		authorities  string
@@ -95,7 +95,7 @@ func TestMissingCertificatesOpenNothing(t *testing.T) {
 	} {
 		o := &observation{cluster: &v1alpha1.MetaStoreCluster{}}
 		o.cluster.Spec.TLS = &v1alpha1.TLSSpec{Client: &v1alpha1.ClientTLS{Mode: c.wanted}}
-		o.members.Connection = &cluster.Connection{ClientTLS: c.have, Authorities: []byte(c.authorities)}
+		o.conn.Connection = &cluster.Connection{ClientTLS: c.have, CABundle: []byte(c.authorities)}
 		if got := o.lacksCertificates(); got != c.lacks {
 			t.Errorf("%+v: got %v", c, got)
 		}
@@ -119,10 +119,10 @@ func TestSizesAreReportedInSteps(t *testing.T) {
 
 // An additional domain is published once all members are configured with it.
 func TestEndpoints(t *testing.T) {
-	o := &observation{object: &v1alpha1.MetaStoreKeyspace{}, cluster: &v1alpha1.MetaStoreCluster{}, access: keyspace.Access{Endpoint: "https://a.x-keyspaces.ns.svc:2379"}}
-	o.world.Name = "a"
+	o := &observation{object: &v1alpha1.MetaStoreKeyspace{}, cluster: &v1alpha1.MetaStoreCluster{}, credentials: keyspace.Credentials{Endpoint: "https://a.x-keyspaces.ns.svc:2379"}}
+	o.state.Name = "a"
 	o.cluster.Spec.Keyspaces = &v1alpha1.KeyspacesSpec{Domains: []string{"stores.example.org"}}
-	first, further := o.access.Endpoint, "https://a.stores.example.org:2379"
+	first, further := o.credentials.Endpoint, "https://a.stores.example.org:2379"
 	if got := o.endpoints(); !slices.Equal(got, []string{first}) {
 		t.Errorf("while members restart: %v", got)
 	}
@@ -140,12 +140,12 @@ func TestEndpoints(t *testing.T) {
 // The status does not name a Secret that belongs to another object.
 func TestATakenSecretIsNotReported(t *testing.T) {
 	for _, bootstrap := range []*v1alpha1.KeyspaceBootstrap{nil, {Restore: "r"}} {
-		o := &observation{object: &v1alpha1.MetaStoreKeyspace{}, world: keyspace.World{SecretName: "s"}}
+		o := &observation{object: &v1alpha1.MetaStoreKeyspace{}, state: keyspace.State{SecretName: "s"}}
 		o.object.Spec.Bootstrap = bootstrap
 		if got := o.secretToReport(); got != "s" {
 			t.Errorf("its own, with bootstrap %v: got %q", bootstrap, got)
 		}
-		o.world.SecretTaken = true
+		o.state.SecretTaken = true
 		if got := o.secretToReport(); got != "" {
 			t.Errorf("taken, with bootstrap %v: got %q", bootstrap, got)
 		}

@@ -21,12 +21,12 @@ import (
 
 // annotationAppliedHash holds the hash of the desired object that was last applied. It distinguishes changes
 // in the desired state from fields that the API server has defaulted.
-const annotationApplied = "metastore.io/applied-hash"
+const annotationAppliedHash = "metastore.io/applied-hash"
 
 // WithAppliedHash adds the hash of an object to its annotations, as ApplyBackoff.NeedsApply and Apply
 // require. The hash excludes a StatefulSet's replicas, which change with every scaling step, and its volume
 // claim templates, which are immutable.
-func Stamp[T client.Object](o T) T {
+func WithAppliedHash[T client.Object](o T) T {
 	hashed := o.DeepCopyObject()
 	if set, ok := hashed.(*appsv1.StatefulSet); ok {
 		set.Spec.Replicas, set.Spec.VolumeClaimTemplates = nil, nil
@@ -40,7 +40,7 @@ func Stamp[T client.Object](o T) T {
 	if annotations == nil {
 		annotations = map[string]string{}
 	}
-	annotations[annotationApplied] = hex.EncodeToString(sum[:8])
+	annotations[annotationAppliedHash] = hex.EncodeToString(sum[:8])
 	o.SetAnnotations(annotations)
 	return o
 }
@@ -51,11 +51,11 @@ func Stamp[T client.Object](o T) T {
 //
 // Ownership is compared instead of values. If the operator still owns a field whose value differs, the API
 // server or an admission policy changed the value, and would do so again.
-func differs(wanted, live client.Object) bool {
+func differs(desired, live client.Object) bool {
 	if isNil(live) {
 		return true
 	}
-	return live.GetAnnotations()[annotationApplied] != wanted.GetAnnotations()[annotationApplied] || LostField(wanted, live) != ""
+	return live.GetAnnotations()[annotationAppliedHash] != desired.GetAnnotations()[annotationAppliedHash] || LostField(desired, live) != ""
 }
 
 // WasApplied reports whether the operator has applied an object with server-side apply.
@@ -89,7 +89,7 @@ func Apply(ctx context.Context, c client.Client, live client.Reader, o client.Ob
 
 // applyBody returns the request body for a server-side apply.
 func applyBody(o client.Object, resourceVersion string) ([]byte, error) {
-	fields := fieldsOf(o)
+	fields := ownableFields(o)
 	if resourceVersion != "" {
 		fields["metadata"].(map[string]any)["resourceVersion"] = resourceVersion
 	}
@@ -98,7 +98,7 @@ func applyBody(o client.Object, resourceVersion string) ([]byte, error) {
 
 // ownableFields converts an object to unstructured form, without the fields that typed objects always
 // serialize but that the operator must not own.
-func fieldsOf(o client.Object) map[string]any {
+func ownableFields(o client.Object) map[string]any {
 	if u, ok := o.(*unstructured.Unstructured); ok {
 		o = u.DeepCopy() // the converter would return the original map
 	}

@@ -15,8 +15,8 @@ import (
 
 // ColocateWithArchiver schedules a Job on the archiver's node if it needs a destination PVC that an archiver
 // keeps mounted, and that only one node at a time can mount. Other Jobs are left unchanged.
-func PlaceBesideArchiver(ctx context.Context, live client.Reader, job *batchv1.Job) error {
-	name := resources.DestinationClaimOf(&job.Spec.Template.Spec)
+func ColocateWithArchiver(ctx context.Context, live client.Reader, job *batchv1.Job) error {
+	name := resources.MountedDestinationPVC(&job.Spec.Template.Spec)
 	if name == "" {
 		return nil
 	}
@@ -30,9 +30,9 @@ func PlaceBesideArchiver(ctx context.Context, live client.Reader, job *batchv1.J
 	}) {
 		return nil
 	}
-	claim, err := Fetch(ctx, live, job, name, &corev1.PersistentVolumeClaim{})
-	if resources.OnOneNode(claim) {
-		resources.ShareNode(&job.Spec.Template, name)
+	pvc, err := Fetch(ctx, live, job, name, &corev1.PersistentVolumeClaim{})
+	if resources.IsSingleNodePVC(pvc) {
+		resources.ColocateByPVC(&job.Spec.Template, name)
 	}
 	return err
 }

@@ -25,8 +25,8 @@ func Unknown(reason, message string) metav1.Condition {
 
 // SetCondition adds or updates a condition in conditions, which belong to owner. now is the time of the
 // observation.
-func SetCondition(all *[]metav1.Condition, of client.Object, now time.Time, conditionType string, c metav1.Condition) {
-	c.Type, c.ObservedGeneration = conditionType, of.GetGeneration()
+func SetCondition(conditions *[]metav1.Condition, owner client.Object, now time.Time, conditionType string, c metav1.Condition) {
+	c.Type, c.ObservedGeneration = conditionType, owner.GetGeneration()
 	c.LastTransitionTime = metav1.NewTime(now.Truncate(time.Second))
-	meta.SetStatusCondition(all, c)
+	meta.SetStatusCondition(conditions, c)
 }

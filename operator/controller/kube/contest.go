@@ -12,88 +12,88 @@ import (
 
 const (
 	// maxImmediateApplies is how often an object is reapplied without delay.
-	promptApplies = 5
+	maxImmediateApplies = 5
 	// initialBackoff and maxBackoff bound the exponential backoff that follows.
-	firstPause   = time.Second
-	longestPause = 5 * time.Minute
+	initialBackoff = time.Second
+	maxBackoff     = 5 * time.Minute
 )
 
 // ApplyBackoff tracks the objects that another client reverts each time the operator applies them. Such an
 // object is reapplied with exponential backoff, so that the operator can do its other work in between. The
 // zero value is ready for concurrent use.
-type Contests struct {
+type ApplyBackoff struct {
 	mu sync.Mutex
 	// applied is guarded by mu.
-	applied map[string]application
+	applied map[string]applyRecord
 }
 
 // applyRecord describes the last apply of an object.
-type application struct {
+type applyRecord struct {
 	hash string
 	// count is how many times in a row the same hash was applied, less than 2*maxBackoff apart.
-	times int
+	count int
 	at    time.Time
 }
 
-func contestKey(cluster client.ObjectKey, name string) string {
+func backoffKey(cluster client.ObjectKey, name string) string {
 	return cluster.String() + "/" + name
 }
 
 // NeedsApply reports whether a cluster's desired object has to be applied now. name has the form "Kind/name".
 // If the object differs but is in backoff, conflict is a message that says who keeps changing it.
-func (c *Contests) Differs(cluster client.ObjectKey, name string, wanted, live client.Object, now time.Time) (apply bool, contest string) {
+func (c *ApplyBackoff) NeedsApply(cluster client.ObjectKey, name string, desired, live client.Object, now time.Time) (apply bool, conflict string) {
 	switch {
-	case !differs(wanted, live):
+	case !differs(desired, live):
 		return false, ""
-	case c.due(contestKey(cluster, name), wanted, now):
+	case c.backoffElapsed(backoffKey(cluster, name), desired, now):
 		return true, ""
 	}
-	return false, describeContest(name, wanted, live)
+	return false, describeConflict(name, desired, live)
 }
 
-func (c *Contests) due(key string, wanted client.Object, now time.Time) bool {
+func (c *ApplyBackoff) backoffElapsed(key string, desired client.Object, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last := c.applied[key]
-	if last.hash != wanted.GetAnnotations()[annotationApplied] || last.times < promptApplies {
+	if last.hash != desired.GetAnnotations()[annotationAppliedHash] || last.count < maxImmediateApplies {
 		return true
 	}
-	pause := min(firstPause<<min(last.times-promptApplies, 16), longestPause)
+	pause := min(initialBackoff<<min(last.count-maxImmediateApplies, 16), maxBackoff)
 	return !now.Before(last.at.Add(pause))
 }
 
 // RecordApply records that an object was applied because it differed.
-func (c *Contests) Applied(cluster client.ObjectKey, name string, wanted client.Object, now time.Time) {
+func (c *ApplyBackoff) RecordApply(cluster client.ObjectKey, name string, desired client.Object, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	key := contestKey(cluster, name)
-	next := application{hash: wanted.GetAnnotations()[annotationApplied], times: 1, at: now}
-	if last := c.applied[key]; last.hash == next.hash && now.Before(last.at.Add(2*longestPause)) {
-		next.times += last.times
+	key := backoffKey(cluster, name)
+	next := applyRecord{hash: desired.GetAnnotations()[annotationAppliedHash], count: 1, at: now}
+	if last := c.applied[key]; last.hash == next.hash && now.Before(last.at.Add(2*maxBackoff)) {
+		next.count += last.count
 	}
 	if c.applied == nil {
-		c.applied = map[string]application{}
+		c.applied = map[string]applyRecord{}
 	}
 	c.applied[key] = next
 }
 
 // Forget drops all records of a deleted cluster.
-func (c *Contests) Forget(cluster client.ObjectKey) {
+func (c *ApplyBackoff) Forget(cluster client.ObjectKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for key := range c.applied {
-		if strings.HasPrefix(key, contestKey(cluster, "")) {
+		if strings.HasPrefix(key, backoffKey(cluster, "")) {
 			delete(c.applied, key)
 		}
 	}
 }
 
 // describeConflict returns a message that says who reverts the operator's changes.
-func describeContest(name string, wanted, live client.Object) string {
+func describeConflict(name string, desired, live client.Object) string {
 	if isNil(live) {
 		return fmt.Sprintf("Another client keeps deleting %s; find and stop it", name)
 	}
-	field := LostField(wanted, live)
+	field := LostField(desired, live)
 	return fmt.Sprintf("%s keeps reverting %s of %s; stop that, or set the value that you want in the cluster's spec",
 		cmp.Or(lastWriter(live), "something"), cmp.Or(field, "metadata.annotations"), name)
 }

@@ -19,31 +19,31 @@ const maxNoteBytes = 1024
 
 // TruncateNotes returns a recorder that truncates event notes to maxNoteBytes. The full text is in the
 // operator's log and, if it describes a state, in the object's status.
-func ShortenNotes(r events.EventRecorder) events.EventRecorder { return shortNotes{r} }
+func TruncateNotes(r events.EventRecorder) events.EventRecorder { return truncatingRecorder{r} }
 
-type shortNotes struct{ events.EventRecorder }
+type truncatingRecorder struct{ events.EventRecorder }
 
-func (r shortNotes) Eventf(regarding, related runtime.Object, eventType, reason, action, note string, args ...any) {
-	r.EventRecorder.Eventf(regarding, related, eventType, reason, action, "%s", shorten(fmt.Sprintf(note, args...), maxNoteBytes))
+func (r truncatingRecorder) Eventf(regarding, related runtime.Object, eventType, reason, action, note string, args ...any) {
+	r.EventRecorder.Eventf(regarding, related, eventType, reason, action, "%s", truncate(fmt.Sprintf(note, args...), maxNoteBytes))
 }
 
 // truncate shortens text to at most maxBytes, without splitting a UTF-8 sequence.
-func shorten(text string, bytes int) string {
-	const more = "..."
-	if len(text) <= bytes {
+func truncate(text string, maxBytes int) string {
+	const ellipsis = "..."
+	if len(text) <= maxBytes {
 		return text
 	}
-	end := bytes - len(more)
+	end := maxBytes - len(ellipsis)
 	for end > 0 && !utf8.RuneStart(text[end]) {
 		end--
 	}
-	return text[:end] + more
+	return text[:end] + ellipsis
 }
 
 // Reasons of the events that the built-in controllers emit when they create pods.
 const (
-	podCreated = "SuccessfulCreate"
-	podRefused = "FailedCreate"
+	podCreated      = "SuccessfulCreate"
+	podCreateFailed = "FailedCreate"
 )
 
 // +kubebuilder:rbac:groups="",resources=events,verbs=list
@@ -52,7 +52,7 @@ const (
 // quota, and what to do about it. It returns "" if the pod was created, or if the operator may not read
 // events. Rejections are visible only in the owner's events, and match selects this pod's events by their
 // message.
-func RefusedPod(ctx context.Context, live client.Reader, namespace, ownerKind, owner, pod string, about func(message string) bool) (string, error) {
+func PodRejection(ctx context.Context, live client.Reader, namespace, ownerKind, owner, pod string, match func(message string) bool) (string, error) {
 	list := &corev1.EventList{}
 	err := live.List(ctx, list, client.InNamespace(namespace), client.MatchingFields{"involvedObject.kind": ownerKind, "involvedObject.name": owner})
 	switch {
@@ -64,14 +64,14 @@ func RefusedPod(ctx context.Context, live client.Reader, namespace, ownerKind, o
 	var newest *corev1.Event
 	for i := range list.Items {
 		e := &list.Items[i]
-		if (e.Reason == podCreated || e.Reason == podRefused) && about(e.Message) && (newest == nil || !eventTime(e).Before(eventTime(newest))) {
+		if (e.Reason == podCreated || e.Reason == podCreateFailed) && match(e.Message) && (newest == nil || !eventTime(e).Before(eventTime(newest))) {
 			newest = e
 		}
 	}
-	if newest == nil || newest.Reason != podRefused {
+	if newest == nil || newest.Reason != podCreateFailed {
 		return "", nil
 	}
-	return explainRefusal(pod, newest.Message), nil
+	return explainRejection(pod, newest.Message), nil
 }
 
 func eventTime(e *corev1.Event) time.Time {
@@ -85,17 +85,17 @@ func eventTime(e *corev1.Event) time.Time {
 }
 
 // explainRejection turns a FailedCreate event into a message with advice.
-func explainRefusal(pod, event string) string {
+func explainRejection(pod, event string) string {
 	if _, why, ok := strings.Cut(event, "failed error: "); ok {
 		event = why
 	}
 	event = strings.TrimPrefix(event, "Error creating: ")
-	next := "change the policy that forbids it"
+	advice := "change the policy that forbids it"
 	switch {
 	case strings.Contains(event, "exceeded quota"):
-		next = "raise that ResourceQuota, or delete workloads that consume it"
+		advice = "raise that ResourceQuota, or delete workloads that consume it"
 	case strings.Contains(event, "must specify"): // a quota that requires requests or limits on every pod
-		next = "set these in the resources field of the spec"
+		advice = "set these in the resources field of the spec"
 	}
-	return fmt.Sprintf("%s could not be created: %s; %s", pod, strings.TrimSuffix(event, "."), next)
+	return fmt.Sprintf("%s could not be created: %s; %s", pod, strings.TrimSuffix(event, "."), advice)
 }

@@ -6,9 +6,9 @@ import (
 	"unicode/utf8"
 )
 
-func TestNotesAreCutBetweenCharacters(t *testing.T) {
+func TestTruncateKeepsValidUTF8(t *testing.T) {
 	for _, text := range []string{"short", strings.Repeat("a", maxNoteBytes), strings.Repeat("a", 2000), strings.Repeat("ä", 2000), "a" + strings.Repeat("ä", 2000)} {
-		got := shorten(text, maxNoteBytes)
+		got := truncate(text, maxNoteBytes)
 		if len(got) > maxNoteBytes || !utf8.ValidString(got) || len(text) <= maxNoteBytes && got != text {
 			t.Errorf("%d bytes became %d: %.20q", len(text), len(got), got)
 		}

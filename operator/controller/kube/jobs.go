@@ -28,7 +28,7 @@ func BackupOutcome(b *v1alpha1.MetaStoreBackup) backup.Outcome {
 
 // JobState returns the state of a backup or restore Job, with the result of its newest pods, or nil if j is
 // nil. Pods are read from pods. If the Job has no pod, its events are read from live.
-func JobFacts(ctx context.Context, pods, live client.Reader, j *batchv1.Job) (*backup.Job, error) {
+func JobState(ctx context.Context, pods, live client.Reader, j *batchv1.Job) (*backup.Job, error) {
 	if j == nil {
 		return nil, nil
 	}
@@ -50,30 +50,30 @@ func JobFacts(ctx context.Context, pods, live client.Reader, j *batchv1.Job) (*b
 	}
 	ended, newest := newestPods(j, list.Items)
 	if ended != nil {
-		f.Result = resultOf(ended)
+		f.Result = podResult(ended)
 	}
 	f.Running = newest != nil && newest.Status.Phase == corev1.PodRunning
 	if newest != nil && newest != ended {
-		f.TroubleReason, f.Trouble = PodTrouble(newest)
+		f.PodProblemReason, f.PodProblem = PodProblem(newest)
 	}
-	if f.TroubleReason == unschedulable {
-		claim, err := claimWithoutClass(ctx, live, newest)
+	if f.PodProblemReason == reasonUnschedulable {
+		pvc, err := pvcWithoutStorageClass(ctx, live, newest)
 		if err != nil {
 			return nil, err
 		}
-		if claim != "" {
-			f.TroubleReason = "StorageClassMissing"
-			f.Trouble = fmt.Sprintf("PVC %s cannot be provisioned: it specifies no StorageClass, and there is no default one; set a "+
-				"default StorageClass, or recreate the PVC with a class", claim)
+		if pvc != "" {
+			f.PodProblemReason = "StorageClassMissing"
+			f.PodProblem = fmt.Sprintf("PVC %s cannot be provisioned: it specifies no StorageClass, and there is no default one; set a "+
+				"default StorageClass, or recreate the PVC with a class", pvc)
 		}
 	}
 	if newest == nil && !f.Complete && !f.Failed && !f.Terminating {
-		refusal, err := RefusedPod(ctx, live, j.Namespace, "Job", j.Name, "The pod of Job "+j.Name, func(string) bool { return true })
+		refusal, err := PodRejection(ctx, live, j.Namespace, "Job", j.Name, "The pod of Job "+j.Name, func(string) bool { return true })
 		if err != nil {
 			return nil, err
 		}
 		if refusal != "" {
-			f.TroubleReason, f.Trouble = "PodForbidden", refusal
+			f.PodProblemReason, f.PodProblem = "PodForbidden", refusal
 		}
 	}
 	return f, nil
@@ -90,7 +90,7 @@ func newestPods(j *batchv1.Job, pods []corev1.Pod) (ended, newest *corev1.Pod) {
 		if newest == nil || newest.CreationTimestamp.Before(&p.CreationTimestamp) {
 			newest = p
 		}
-		if resultOf(p) != nil && (ended == nil || ended.CreationTimestamp.Before(&p.CreationTimestamp)) {
+		if podResult(p) != nil && (ended == nil || ended.CreationTimestamp.Before(&p.CreationTimestamp)) {
 			ended = p
 		}
 	}
@@ -98,7 +98,7 @@ func newestPods(j *batchv1.Job, pods []corev1.Pod) (ended, newest *corev1.Pod) {
 }
 
 // podResult returns the result in a pod's termination message, or nil.
-func resultOf(p *corev1.Pod) *backup.Result {
+func podResult(p *corev1.Pod) *backup.Result {
 	for _, s := range p.Status.ContainerStatuses {
 		if s.Name != resources.Container || s.State.Terminated == nil {
 			continue
@@ -111,31 +111,31 @@ func resultOf(p *corev1.Pod) *backup.Result {
 }
 
 // reasonUnschedulable is the reason that PodProblem returns for a pod that cannot be scheduled.
-const unschedulable = "Unschedulable"
+const reasonUnschedulable = "Unschedulable"
 
 // pvcWithoutStorageClass returns the name of a PVC of the pod that is pending because it has no StorageClass,
 // or "".
-func claimWithoutClass(ctx context.Context, live client.Reader, p *corev1.Pod) (string, error) {
+func pvcWithoutStorageClass(ctx context.Context, live client.Reader, p *corev1.Pod) (string, error) {
 	for _, v := range p.Spec.Volumes {
 		if v.PersistentVolumeClaim == nil {
 			continue
 		}
-		claim := &corev1.PersistentVolumeClaim{}
-		err := live.Get(ctx, client.ObjectKey{Namespace: p.Namespace, Name: v.PersistentVolumeClaim.ClaimName}, claim)
+		pvc := &corev1.PersistentVolumeClaim{}
+		err := live.Get(ctx, client.ObjectKey{Namespace: p.Namespace, Name: v.PersistentVolumeClaim.ClaimName}, pvc)
 		if client.IgnoreNotFound(err) != nil {
 			return "", fmt.Errorf("get PVC %s: %w", v.PersistentVolumeClaim.ClaimName, err)
 		}
-		if err == nil && claim.Status.Phase == corev1.ClaimPending && claim.Spec.VolumeName == "" && claim.Spec.StorageClassName == nil {
-			return claim.Name, nil
+		if err == nil && pvc.Status.Phase == corev1.ClaimPending && pvc.Spec.VolumeName == "" && pvc.Spec.StorageClassName == nil {
+			return pvc.Name, nil
 		}
 	}
 	return "", nil
 }
 
 // PodProblem explains why a pod is not running. It returns empty strings if there is no problem.
-func PodTrouble(p *corev1.Pod) (reason, message string) {
+func PodProblem(p *corev1.Pod) (reason, message string) {
 	if c := PodCondition(p, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
-		return unschedulable, fmt.Sprintf("Pod %s cannot be scheduled: %s", p.Name, c.Message)
+		return reasonUnschedulable, fmt.Sprintf("Pod %s cannot be scheduled: %s", p.Name, c.Message)
 	}
 	for _, s := range p.Status.ContainerStatuses {
 		switch {

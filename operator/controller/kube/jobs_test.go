@@ -11,7 +11,7 @@ import (
 )
 
 // EKS has no default StorageClass. The scheduler reports only that a PVC is unbound.
-func TestAJobSaysThatItsClaimHasNoClass(t *testing.T) {
+func TestJobReportsMissingStorageClass(t *testing.T) {
 	job := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: "apps", Name: "take", UID: "1"}}
 	yes, class := true, "gp3"
 	pod := &corev1.Pod{
@@ -27,13 +27,13 @@ func TestAJobSaysThatItsClaimHasNoClass(t *testing.T) {
 		}}},
 	}
 	for reason, named := range map[string]*string{"StorageClassMissing": nil, "Unschedulable": &class} {
-		claim := &corev1.PersistentVolumeClaim{
+		pvc := &corev1.PersistentVolumeClaim{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "apps", Name: "backups"},
 			Spec:       corev1.PersistentVolumeClaimSpec{StorageClassName: named}, Status: corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimPending},
 		}
-		c := fake.NewClientBuilder().WithObjects(pod, claim).Build()
-		got, err := JobFacts(t.Context(), c, c, job)
-		if err != nil || got.TroubleReason != reason || reason != "Unschedulable" && !strings.Contains(got.Trouble, "PVC backups") {
+		c := fake.NewClientBuilder().WithObjects(pod, pvc).Build()
+		got, err := JobState(t.Context(), c, c, job)
+		if err != nil || got.PodProblemReason != reason || reason != "Unschedulable" && !strings.Contains(got.PodProblem, "PVC backups") {
 			t.Errorf("want %s, got %+v, %v", reason, got, err)
 		}
 	}

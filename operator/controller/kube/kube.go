@@ -31,45 +31,45 @@ const (
 )
 
 // RequeueIntervals configures how soon an object is reconciled again if no watch event arrives.
-type Pace struct {
+type RequeueIntervals struct {
 	// AfterStep is the delay after a step, which lets the caches catch up.
-	Step time.Duration
+	AfterStep time.Duration
 	// Waiting is the polling interval while the reconciler is waiting for something.
-	Busy time.Duration
+	Waiting time.Duration
 	// Idle is the polling interval while there is nothing to wait for.
-	Steady time.Duration
+	Idle time.Duration
 	// Retry and MaxRetry bound the exponential backoff after errors.
 	Retry, MaxRetry time.Duration
 }
 
 // Options returns the controller options that all controllers use.
-func (p Pace) Options(concurrency int) controller.Options {
+func (p RequeueIntervals) Options(concurrency int) controller.Options {
 	return controller.Options{
 		MaxConcurrentReconciles: max(1, concurrency),
 		RateLimiter:             workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](p.Retry, p.MaxRetry),
 	}
 }
 
-// ErrStale means that an action was based on an observation that is out of date.
-var ErrOutdated = errors.New("the object has changed since it was observed")
+// ErrReconnect means that an action was based on an observation that is out of date.
+var ErrStale = errors.New("the object has changed since it was observed")
 
 // IsStale reports whether an action failed only because an object has changed since it was observed. The next
 // reconcile sees the change, so such a failure is not reported to the user.
-func IsOutdated(err error) bool {
-	return err != nil && (apierrors.IsConflict(err) || errors.Is(err, ErrOutdated))
+func IsStale(err error) bool {
+	return err != nil && (apierrors.IsConflict(err) || errors.Is(err, ErrStale))
 }
 
 // Fetch gets the named object from the namespace of sibling. It returns nil if the object does not exist.
-func Fetch[T client.Object](ctx context.Context, c client.Reader, beside client.Object, name string, into T) (T, error) {
-	var nothing T
-	err := c.Get(ctx, client.ObjectKey{Namespace: beside.GetNamespace(), Name: name}, into)
+func Fetch[T client.Object](ctx context.Context, c client.Reader, sibling client.Object, name string, into T) (T, error) {
+	var zero T
+	err := c.Get(ctx, client.ObjectKey{Namespace: sibling.GetNamespace(), Name: name}, into)
 	switch {
 	case err == nil:
 		return into, nil
 	case client.IgnoreNotFound(err) == nil:
-		return nothing, nil
+		return zero, nil
 	}
-	return nothing, fmt.Errorf("get %T %s: %w", into, name, err)
+	return zero, fmt.Errorf("get %T %s: %w", into, name, err)
 }
 
 // DeleteObserved deletes an object with a UID precondition, so that a newer object with the same name is

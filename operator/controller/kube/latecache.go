@@ -20,23 +20,23 @@ import (
 )
 
 // crdPollInterval is how often the operator checks for a CRD that is not installed yet.
-const kindPause = 30 * time.Second
+const crdPollInterval = 30 * time.Second
 
 // OptionalCache caches the kinds that the operator started to watch after its first release.
 //
 // The manager's cache is unsuitable for them. If the operator is upgraded without its RBAC rules or CRDs, it
 // cannot list these kinds, so that cache would never sync and no controller would start. The methods are safe
 // for concurrent use.
-type LateCache struct{ cache cache.Cache }
+type OptionalCache struct{ cache cache.Cache }
 
 // NewOptionalCache creates the cache and adds it to the manager. For the kinds in managedOnly, it holds only
 // the objects that the operator manages. namespace is the namespace to watch, or empty for all.
-func NewLateCache(mgr ctrl.Manager, namespace string, own ...client.Object) (*LateCache, error) {
+func NewOptionalCache(mgr ctrl.Manager, namespace string, managedOnly ...client.Object) (*OptionalCache, error) {
 	options := cache.Options{
 		HTTPClient: mgr.GetHTTPClient(), Scheme: mgr.GetScheme(), Mapper: mgr.GetRESTMapper(), ByObject: map[client.Object]cache.ByObject{},
 		DefaultTransform: StripMetadata,
 	}
-	for _, kind := range own {
+	for _, kind := range managedOnly {
 		options.ByObject[kind] = cache.ByObject{Label: labels.SelectorFromSet(labels.Set{LabelManagedBy: resources.FieldManager})}
 	}
 	if namespace != "" {
@@ -49,19 +49,19 @@ func NewLateCache(mgr ctrl.Manager, namespace string, own ...client.Object) (*La
 	if err := mgr.Add(c); err != nil {
 		return nil, fmt.Errorf("add the cache for optional kinds to the manager: %w", err)
 	}
-	return &LateCache{cache: c}, nil
+	return &OptionalCache{cache: c}, nil
 }
 
 // Source returns an event source for a kind. If the kind's CRD is not installed yet, the watch starts as soon
 // as it is.
-func (c *LateCache) Source(kind client.Object, wakes handler.MapFunc, when ...predicate.Predicate) source.Source {
+func (c *OptionalCache) Source(kind client.Object, mapFunc handler.MapFunc, predicates ...predicate.Predicate) source.Source {
 	return source.Func(func(ctx context.Context, queue workqueue.TypedRateLimitingInterface[reconcile.Request]) error {
 		start := func() error {
 			informer, err := c.informer(ctx, kind)
 			if err != nil {
 				return err
 			}
-			events := source.Informer{Informer: informer, Handler: handler.EnqueueRequestsFromMapFunc(wakes), Predicates: when}
+			events := source.Informer{Informer: informer, Handler: handler.EnqueueRequestsFromMapFunc(mapFunc), Predicates: predicates}
 			return events.Start(ctx, queue)
 		}
 		err := start()
@@ -73,7 +73,7 @@ func (c *LateCache) Source(kind client.Object, wakes handler.MapFunc, when ...pr
 				select {
 				case <-ctx.Done():
 					return
-				case <-time.After(kindPause):
+				case <-time.After(crdPollInterval):
 					err = start()
 				}
 			}
@@ -84,7 +84,7 @@ func (c *LateCache) Source(kind client.Object, wakes handler.MapFunc, when ...pr
 
 // Reader returns the cache once it has synced the given kind, and live until then. A nil OptionalCache always
 // returns live.
-func (c *LateCache) Reader(ctx context.Context, kind client.Object, live client.Reader) client.Reader {
+func (c *OptionalCache) Reader(ctx context.Context, kind client.Object, live client.Reader) client.Reader {
 	if c == nil {
 		return live
 	}
@@ -95,6 +95,6 @@ func (c *LateCache) Reader(ctx context.Context, kind client.Object, live client.
 }
 
 // informer returns the informer for a kind without waiting for it to sync.
-func (c *LateCache) informer(ctx context.Context, kind client.Object) (cache.Informer, error) {
+func (c *OptionalCache) informer(ctx context.Context, kind client.Object) (cache.Informer, error) {
 	return c.cache.GetInformer(ctx, kind, cache.BlockUntilSynced(false))
 }

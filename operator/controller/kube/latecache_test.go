@@ -16,7 +16,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-func TestLateKinds(t *testing.T) {
+func TestOptionalCacheWaitsForCRD(t *testing.T) {
 	wakes := func(_ context.Context, o client.Object) []reconcile.Request {
 		return []reconcile.Request{{NamespacedName: client.ObjectKeyFromObject(o)}}
 	}
@@ -29,17 +29,17 @@ func TestLateKinds(t *testing.T) {
 				queue := workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[reconcile.Request]())
 				defer queue.ShutDown()
 				known := &informertest.FakeInformers{Error: missing}
-				late := &LateCache{cache: known}
+				late := &OptionalCache{cache: known}
 				if err := late.Source(&corev1.Pod{}, wakes).Start(ctx, queue); err != nil {
 					t.Fatalf("without the kind, the controller does not start: %v", err)
 				}
-				time.Sleep(10 * kindPause)
+				time.Sleep(10 * crdPollInterval)
 				if !comes {
 					return // synctest fails if a goroutine is left
 				}
 				synctest.Wait()
 				known.Error = nil
-				time.Sleep(2 * kindPause)
+				time.Sleep(2 * crdPollInterval)
 				informer, err := known.FakeInformerFor(ctx, &corev1.Pod{})
 				if err != nil {
 					t.Fatal(err)

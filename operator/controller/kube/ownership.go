@@ -45,46 +45,46 @@ func fieldsOfEntry(entry metav1.ManagedFieldsEntry) fieldSet {
 }
 
 // child returns the subset for a field or list item. ok is false if the set does not contain it.
-func (s fieldSet) below(element string) (below fieldSet, ok bool) {
+func (s fieldSet) child(element string) (child fieldSet, ok bool) {
 	fields, ok := s[element].(map[string]any)
 	return fields, ok
 }
 
 // isAtomic reports whether the value is owned as a whole.
-func (s fieldSet) whole() bool {
+func (s fieldSet) isAtomic() bool {
 	_, itself := s["."]
 	return len(s) == 0 || len(s) == 1 && itself
 }
 
 // firstMissing returns the path of a field of desired that is not in the set, or "" if there is none.
-func (s fieldSet) missing(wanted any) string {
-	switch w := wanted.(type) {
+func (s fieldSet) firstMissing(desired any) string {
+	switch w := desired.(type) {
 	case map[string]any:
-		if s.whole() {
+		if s.isAtomic() {
 			return ""
 		}
 		for _, name := range slices.Sorted(maps.Keys(w)) {
 			if list, ok := w[name].([]any); w[name] == nil || ok && len(list) == 0 {
 				continue // an empty value has no owner
 			}
-			below, ok := s.below("f:" + name)
+			child, ok := s.child("f:" + name)
 			if !ok {
 				return name
 			}
-			if field := below.missing(w[name]); field != "" {
+			if field := child.firstMissing(w[name]); field != "" {
 				return name + "." + field
 			}
 		}
 	case []any:
-		if s.whole() {
+		if s.isAtomic() {
 			return ""
 		}
 		for i, item := range w {
-			below, ok := s.below(s.elementOf(item))
+			child, ok := s.child(s.elementForItem(item))
 			if !ok {
 				return fmt.Sprint(i)
 			}
-			if field := below.missing(item); field != "" {
+			if field := child.firstMissing(item); field != "" {
 				return fmt.Sprintf("%d.%s", i, field)
 			}
 		}
@@ -93,7 +93,7 @@ func (s fieldSet) missing(wanted any) string {
 }
 
 // elementForItem returns the set's key for a list item, or "" if there is none.
-func (s fieldSet) elementOf(item any) string {
+func (s fieldSet) elementForItem(item any) string {
 	for element := range s {
 		if text, keyed := strings.CutPrefix(element, "k:"); keyed && hasKey(item, text) {
 			return element
@@ -132,9 +132,9 @@ func asJSON(value any) string {
 // OwnedSecret returns the data and annotations of a Secret that the operator still owns.
 func OwnedSecret(s *corev1.Secret) (data map[string][]byte, annotations map[string]string) {
 	owned := ownedFields(s)
-	metadata, _ := owned.below("f:metadata")
-	ownedAnnotations, _ := metadata.below("f:annotations")
-	ownedData, _ := owned.below("f:data")
+	metadata, _ := owned.child("f:metadata")
+	ownedAnnotations, _ := metadata.child("f:annotations")
+	ownedData, _ := owned.child("f:data")
 	return entriesIn(ownedData, s.Data), entriesIn(ownedAnnotations, s.Annotations)
 }
 
@@ -142,7 +142,7 @@ func OwnedSecret(s *corev1.Secret) (data map[string][]byte, annotations map[stri
 func entriesIn[V any](set fieldSet, entries map[string]V) map[string]V {
 	out := map[string]V{}
 	for key, value := range entries {
-		if _, ok := set.below("f:" + key); ok {
+		if _, ok := set.child("f:" + key); ok {
 			out[key] = value
 		}
 	}
@@ -151,17 +151,17 @@ func entriesIn[V any](set fieldSet, entries map[string]V) map[string]V {
 
 // LostField returns the path of a field of desired that the operator no longer owns in live, or "" if it owns
 // them all.
-func LostField(wanted, live client.Object) string {
+func LostField(desired, live client.Object) string {
 	owned := ownedFields(live)
 	if owned == nil {
 		return "metadata.managedFields"
 	}
-	if s, ok := wanted.(*discoveryv1.EndpointSlice); ok && len(s.Endpoints) > 1 {
+	if s, ok := desired.(*discoveryv1.EndpointSlice); ok && len(s.Endpoints) > 1 {
 		short := *s // the list is atomic, and may have hundreds of endpoints
 		short.Endpoints = s.Endpoints[:1]
-		wanted = &short
+		desired = &short
 	}
-	w := fieldsOf(wanted)
+	w := ownableFields(desired)
 	for _, name := range []string{"apiVersion", "kind"} {
 		delete(w, name) // these fields have no owner
 	}
@@ -169,10 +169,10 @@ func LostField(wanted, live client.Object) string {
 	for _, name := range []string{"name", "namespace", "resourceVersion"} {
 		delete(metadata, name)
 	}
-	if spec, ok := w["spec"].(map[string]any); ok && wanted.GetObjectKind().GroupVersionKind().Kind == "StatefulSet" {
+	if spec, ok := w["spec"].(map[string]any); ok && desired.GetObjectKind().GroupVersionKind().Kind == "StatefulSet" {
 		// The cluster controller compares these two fields by value.
 		delete(spec, "replicas")
 		delete(spec, "volumeClaimTemplates")
 	}
-	return owned.missing(w)
+	return owned.firstMissing(w)
 }

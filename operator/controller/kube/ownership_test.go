@@ -19,21 +19,21 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-func wantedSet(image string) *appsv1.StatefulSet {
+func desiredStatefulSet(image string) *appsv1.StatefulSet {
 	cluster := &v1alpha1.MetaStoreCluster{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "x", UID: "u"},
 		Spec:       v1alpha1.MetaStoreClusterSpec{Replicas: 3, Engine: v1alpha1.EngineMemory},
 	}
-	return Stamp(resources.For(cluster, image, v1alpha1.EffectiveTuning{}).StatefulSet(1))
+	return WithAppliedHash(resources.NewBuilder(cluster, image, v1alpha1.EffectiveTuning{}).StatefulSet(1))
 }
 
 // appliedThenChanged returns a StatefulSet that the operator has applied and another client has then changed,
 // with the managedFields that the API server would record.
-func written(t *testing.T, change func(*appsv1.StatefulSet)) *appsv1.StatefulSet {
+func appliedThenChanged(t *testing.T, change func(*appsv1.StatefulSet)) *appsv1.StatefulSet {
 	t.Helper()
-	wanted := wantedSet("image:1")
-	server := managedfieldstest.NewTestFieldManager(applyconfigurations.NewTypeConverter(clientgoscheme.Scheme), wanted.GroupVersionKind())
-	if err := server.Apply(&unstructured.Unstructured{Object: fieldsOf(wanted)}, resources.FieldManager, true); err != nil {
+	desired := desiredStatefulSet("image:1")
+	server := managedfieldstest.NewTestFieldManager(applyconfigurations.NewTypeConverter(clientgoscheme.Scheme), desired.GroupVersionKind())
+	if err := server.Apply(&unstructured.Unstructured{Object: ownableFields(desired)}, resources.FieldManager, true); err != nil {
 		t.Fatal(err)
 	}
 	live := &appsv1.StatefulSet{}
@@ -89,43 +89,43 @@ func TestAnObjectDiffersWhenItOrAnOwnedFieldHasChanged(t *testing.T) {
 		{"a label less", func(s *appsv1.StatefulSet) { delete(s.Labels, "app.kubernetes.io/part-of") }, "metadata.labels.app.kubernetes.io/part-of"},
 		{"no owner", func(s *appsv1.StatefulSet) { s.OwnerReferences = nil }, "metadata.ownerReferences"},
 	} {
-		live := written(t, c.change)
-		if got := LostField(wantedSet("image:1"), live); got != c.lost {
+		live := appliedThenChanged(t, c.change)
+		if got := LostField(desiredStatefulSet("image:1"), live); got != c.lost {
 			t.Errorf("%s: lost %q, want %q in %s", c.name, got, c.lost, live.ManagedFields)
 		}
-		if got := differs(wantedSet("image:1"), live); got != (c.lost != "") {
+		if got := differs(desiredStatefulSet("image:1"), live); got != (c.lost != "") {
 			t.Errorf("%s: differs %v", c.name, got)
 		}
 	}
-	if !differs(wantedSet("image:2"), written(t, nil)) {
+	if !differs(desiredStatefulSet("image:2"), appliedThenChanged(t, nil)) {
 		t.Error("another image is wanted, and nothing differs")
 	}
-	if !differs(wantedSet("image:1"), (*appsv1.StatefulSet)(nil)) {
+	if !differs(desiredStatefulSet("image:1"), (*appsv1.StatefulSet)(nil)) {
 		t.Error("there is no StatefulSet, and nothing differs")
 	}
 }
 
-func TestAnObjectThatIsUndoneEachTimeIsAppliedLessAndLess(t *testing.T) {
-	var c Contests
+func TestRevertedObjectIsAppliedWithBackoff(t *testing.T) {
+	var c ApplyBackoff
 	cluster := client.ObjectKey{Namespace: "ns", Name: "x"}
 	now, applied := time.Unix(0, 0), 0
-	wanted := wantedSet("image:1")
+	desired := desiredStatefulSet("image:1")
 	for end := now.Add(time.Hour); now.Before(end); now = now.Add(100 * time.Millisecond) {
-		if again, _ := c.Differs(cluster, "set", wanted, nil, now); again {
-			c.Applied(cluster, "set", wanted, now)
+		if again, _ := c.NeedsApply(cluster, "set", desired, nil, now); again {
+			c.RecordApply(cluster, "set", desired, now)
 			applied++
 		}
 	}
-	if applied < promptApplies || applied > 30 {
+	if applied < maxImmediateApplies || applied > 30 {
 		t.Errorf("applied %d times in an hour", applied)
 	}
-	if again, contest := c.Differs(cluster, "set", wanted, nil, now); again || !strings.HasPrefix(contest, "Another client keeps deleting set; ") {
+	if again, contest := c.NeedsApply(cluster, "set", desired, nil, now); again || !strings.HasPrefix(contest, "Another client keeps deleting set; ") {
 		t.Errorf("it is applied again: %v, without a word: %q", again, contest)
 	}
-	if again, _ := c.Differs(cluster, "set", wantedSet("image:2"), nil, now); !again {
+	if again, _ := c.NeedsApply(cluster, "set", desiredStatefulSet("image:2"), nil, now); !again {
 		t.Error("another image has to wait")
 	}
-	if again, _ := c.Differs(cluster, "set", wanted, nil, now.Add(longestPause)); !again {
+	if again, _ := c.NeedsApply(cluster, "set", desired, nil, now.Add(maxBackoff)); !again {
 		t.Error("it is never applied again")
 	}
 	if c.Forget(cluster); len(c.applied) != 0 {
@@ -133,9 +133,9 @@ func TestAnObjectThatIsUndoneEachTimeIsAppliedLessAndLess(t *testing.T) {
 	}
 }
 
-func TestAContestNamesTheFieldAndWhoWritesIt(t *testing.T) {
-	live := written(t, func(s *appsv1.StatefulSet) { s.Spec.Template.Spec.Containers[0].Image = "image:2" })
-	got := describeContest("StatefulSet/x", wantedSet("image:1"), live)
+func TestConflictMessageNamesFieldAndManager(t *testing.T) {
+	live := appliedThenChanged(t, func(s *appsv1.StatefulSet) { s.Spec.Template.Spec.Containers[0].Image = "image:2" })
+	got := describeConflict("StatefulSet/x", desiredStatefulSet("image:1"), live)
 	if !strings.HasPrefix(got, "somebody keeps reverting spec.template.spec.containers.0.image of StatefulSet/x; ") {
 		t.Error(got)
 	}

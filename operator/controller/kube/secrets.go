@@ -15,17 +15,17 @@ import (
 // ClusterSecret returns a Secret that the operator writes for a cluster, or nil if it does not exist. If the
 // name already belongs to another cluster, the Secret uses a fallback name, and keeps that name after the
 // other cluster is gone. actualName is the name that the Secret has or will have.
-func ClusterSecret(ctx context.Context, live client.Reader, c *v1alpha1.MetaStoreCluster, name string) (s *corev1.Secret, used string, err error) {
+func ClusterSecret(ctx context.Context, live client.Reader, c *v1alpha1.MetaStoreCluster, name string) (s *corev1.Secret, actualName string, err error) {
 	first, err := Fetch(ctx, live, c, name, &corev1.Secret{})
-	if err != nil || first != nil && !ofOtherCluster(first, c) {
+	if err != nil || first != nil && !belongsToOtherCluster(first, c) {
 		return first, name, err
 	}
-	used = resources.SecondSecretName(c.Name, name)
-	second, err := Fetch(ctx, live, c, used, &corev1.Secret{})
+	actualName = resources.FallbackSecretName(c.Name, name)
+	second, err := Fetch(ctx, live, c, actualName, &corev1.Secret{})
 	if first == nil && second == nil {
-		used = name
+		actualName = name
 	}
-	return second, used, err
+	return second, actualName, err
 }
 
 // IsKeyspaceSecret reports whether the operator wrote a Secret for this particular MetaStoreKeyspace. The
@@ -33,7 +33,7 @@ func ClusterSecret(ctx context.Context, live client.Reader, c *v1alpha1.MetaStor
 //
 // Deleting with --cascade=orphan removes the owner reference before the final backup is taken. The Secret is
 // then recognized by its finalizer and by the keyspace name in its instance label.
-func IsSecretOf(s *corev1.Secret, k *v1alpha1.MetaStoreKeyspace) bool {
+func IsKeyspaceSecret(s *corev1.Secret, k *v1alpha1.MetaStoreKeyspace) bool {
 	if owner := metav1.GetControllerOf(s); owner != nil {
 		return owner.UID == k.UID
 	}
@@ -45,12 +45,12 @@ func IsSecretOf(s *corev1.Secret, k *v1alpha1.MetaStoreKeyspace) bool {
 // reference. A Secret that has outlived its cluster or was restored from a backup has no owner, so its
 // instance label is used instead. Other tools may have changed that label, so it must also match the Secret's
 // name.
-func ofOtherCluster(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
+func belongsToOtherCluster(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
 	owner := metav1.GetControllerOf(o)
 	if owner == nil {
-		of := o.GetLabels()[LabelInstance]
-		return of != "" && of != c.Name && o.GetLabels()[LabelManagedBy] == resources.FieldManager &&
-			(o.GetName() == resources.CertificatesName(of) || o.GetName() == resources.ClientSecretName(of))
+		instance := o.GetLabels()[LabelInstance]
+		return instance != "" && instance != c.Name && o.GetLabels()[LabelManagedBy] == resources.FieldManager &&
+			(o.GetName() == resources.CertificatesName(instance) || o.GetName() == resources.ClientSecretName(instance))
 	}
 	return owner.Kind == v1alpha1.KindMetaStoreCluster && owner.Name != c.Name
 }

@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-func TestASecretWithoutAnOwnerStaysThatOfItsCluster(t *testing.T) {
+func TestOrphanedSecretStillBelongsToItsCluster(t *testing.T) {
 	c := &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Name: "x"}}
 	yes := true
 	owner := func(name string) []metav1.OwnerReference {
@@ -33,26 +33,26 @@ func TestASecretWithoutAnOwnerStaysThatOfItsCluster(t *testing.T) {
 		{"a person's", map[string]string{LabelInstance: "release"}, nil, false},
 	} {
 		s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "x-client-tls", Labels: test.labels, OwnerReferences: test.owners}}
-		if got := ofOtherCluster(s, c); got != test.other {
+		if got := belongsToOtherCluster(s, c); got != test.other {
 			t.Errorf("%s: got %v", test.name, got)
 		}
 	}
 }
 
 // Argo CD labels the Secrets of its Application "shop", which is also how the cluster's name begins.
-func TestAKeptSecretWithAShorterLabelIsOwn(t *testing.T) {
+func TestOrphanedSecretWithOverwrittenLabelIsReused(t *testing.T) {
 	c := &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Name: "shop-db"}}
 	for _, name := range []string{
-		resources.AuthorityName(c.Name), resources.CredentialsName(c.Name), resources.CertificatesName(c.Name), resources.ClientSecretName(c.Name),
+		resources.CASecretName(c.Name), resources.CredentialsName(c.Name), resources.CertificatesName(c.Name), resources.ClientSecretName(c.Name),
 	} {
 		s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: resources.Labels("shop")}}
-		if ofOtherCluster(s, c) {
+		if belongsToOtherCluster(s, c) {
 			t.Errorf("%s is taken for another cluster's", name)
 		}
 	}
 }
 
-func TestIsSecretOf(t *testing.T) {
+func TestIsKeyspaceSecret(t *testing.T) {
 	owned := func(uid types.UID) metav1.ObjectMeta {
 		return metav1.ObjectMeta{OwnerReferences: []metav1.OwnerReference{{Name: "blue", UID: uid, Controller: ptr.To(true)}}}
 	}
@@ -75,7 +75,7 @@ func TestIsSecretOf(t *testing.T) {
 		if c.deleted {
 			k.DeletionTimestamp = &metav1.Time{}
 		}
-		if got := IsSecretOf(&corev1.Secret{ObjectMeta: c.secret}, k); got != c.want {
+		if got := IsKeyspaceSecret(&corev1.Secret{ObjectMeta: c.secret}, k); got != c.want {
 			t.Errorf("%s: got %t", c.name, got)
 		}
 	}

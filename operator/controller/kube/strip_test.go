@@ -21,14 +21,14 @@ func TestStripMetadata(t *testing.T) {
 		annotations        []string
 		entries, fieldSets int
 	}{
-		{&v1alpha1.MetaStoreBackup{}, []string{annotationApplied}, 0, 0},
-		{&metav1.PartialObjectMetadata{}, []string{annotationApplied}, 0, 0},
-		{&v1alpha1.MetaStoreKeyspace{}, []string{annotationApplied}, 3, 1},
-		{&corev1.Service{}, []string{annotationApplied}, 3, 1},
-		{&corev1.PersistentVolumeClaim{}, []string{argoCD, corev1.LastAppliedConfigAnnotation, annotationApplied}, 3, 1},
+		{&v1alpha1.MetaStoreBackup{}, []string{annotationAppliedHash}, 0, 0},
+		{&metav1.PartialObjectMetadata{}, []string{annotationAppliedHash}, 0, 0},
+		{&v1alpha1.MetaStoreKeyspace{}, []string{annotationAppliedHash}, 3, 1},
+		{&corev1.Service{}, []string{annotationAppliedHash}, 3, 1},
+		{&corev1.PersistentVolumeClaim{}, []string{argoCD, corev1.LastAppliedConfigAnnotation, annotationAppliedHash}, 3, 1},
 	} {
 		o, at, fields := c.object, &metav1.Time{Time: time.Unix(1000, 0)}, metav1.NewFieldsV1(`{"f:spec":{}}`)
-		o.SetAnnotations(map[string]string{annotationApplied: "1", argoCD: "Replace=true", corev1.LastAppliedConfigAnnotation: "{}"})
+		o.SetAnnotations(map[string]string{annotationAppliedHash: "1", argoCD: "Replace=true", corev1.LastAppliedConfigAnnotation: "{}"})
 		o.SetManagedFields([]metav1.ManagedFieldsEntry{
 			{Manager: resources.FieldManager, Operation: metav1.ManagedFieldsOperationApply, Time: at, FieldsV1: fields},
 			{Manager: resources.FieldManager, Operation: metav1.ManagedFieldsOperationUpdate, Subresource: "status", Time: at, FieldsV1: fields},

@@ -24,48 +24,48 @@ import (
 //
 // If the API server rejects the desired object even on its own, there is no conflict to resolve, and the live
 // object is left unchanged.
-func takeOver(ctx context.Context, c client.Client, reader client.Reader, wanted client.Object, refused error) error {
+func takeOver(ctx context.Context, c client.Client, reader client.Reader, desired client.Object, applyErr error) error {
 	live := &unstructured.Unstructured{}
-	live.SetGroupVersionKind(wanted.GetObjectKind().GroupVersionKind())
-	if err := reader.Get(ctx, client.ObjectKeyFromObject(wanted), live); err != nil {
-		return refused
+	live.SetGroupVersionKind(desired.GetObjectKind().GroupVersionKind())
+	if err := reader.Get(ctx, client.ObjectKeyFromObject(desired), live); err != nil {
+		return applyErr
 	}
 	if live.Object["immutable"] == true { // an immutable ConfigMap can only be recreated
 		if err := DeleteObserved(ctx, c, live); err != nil {
 			return err
 		}
-		return fmt.Errorf("%w: %w", ErrOutdated, refused)
+		return fmt.Errorf("%w: %w", ErrStale, applyErr)
 	}
 	_, hasSpec := live.Object["spec"]
-	if _, applied := live.GetAnnotations()[annotationApplied]; !hasSpec || !applied {
-		return refused // a missing annotation means that a takeover was already tried
+	if _, applied := live.GetAnnotations()[annotationAppliedHash]; !hasSpec || !applied {
+		return applyErr // a missing annotation means that a takeover was already tried
 	}
-	alone := wanted.DeepCopyObject().(client.Object)
-	alone.SetGenerateName(wanted.GetName() + "-")
+	alone := desired.DeepCopyObject().(client.Object)
+	alone.SetGenerateName(desired.GetName() + "-")
 	alone.SetName("")
 	alone.SetResourceVersion("")
 	if err := c.Create(ctx, alone, client.DryRunAll); err != nil {
-		return refused
+		return applyErr
 	}
 	body, err := json.Marshal(map[string]any{"metadata": map[string]any{
 		"resourceVersion": live.GetResourceVersion(),
-		"managedFields":   ownedByOperator(live),
-		"annotations":     map[string]any{annotationApplied: nil}, // force another apply
+		"managedFields":   managedFieldsAfterTakeover(live),
+		"annotations":     map[string]any{annotationAppliedHash: nil}, // force another apply
 	}})
 	if err != nil {
-		return fmt.Errorf("take over %s: %w", wanted.GetName(), err)
+		return fmt.Errorf("take over %s: %w", desired.GetName(), err)
 	}
 	if err := c.Patch(ctx, live, client.RawPatch(types.MergePatchType, body), client.FieldOwner(resources.FieldManager)); err != nil {
-		return fmt.Errorf("take over %s: %w", wanted.GetName(), err)
+		return fmt.Errorf("take over %s: %w", desired.GetName(), err)
 	}
 	ctrl.LoggerFrom(ctx).Info("removing fields that other managers added, because they conflict with the operator's fields",
-		"kind", live.GetKind(), "name", live.GetName(), "refusal", refused.Error())
-	return fmt.Errorf("%w: %w", ErrOutdated, refused)
+		"kind", live.GetKind(), "name", live.GetName(), "refusal", applyErr.Error())
+	return fmt.Errorf("%w: %w", ErrStale, applyErr)
 }
 
 // managedFieldsAfterTakeover returns an object's managedFields with the operator as the owner of the whole
 // spec.
-func ownedByOperator(live *unstructured.Unstructured) []metav1.ManagedFieldsEntry {
+func managedFieldsAfterTakeover(live *unstructured.Unstructured) []metav1.ManagedFieldsEntry {
 	var others []metav1.ManagedFieldsEntry
 	var specs []fieldSet
 	own := fieldSet{}
@@ -75,7 +75,7 @@ func ownedByOperator(live *unstructured.Unstructured) []metav1.ManagedFieldsEntr
 			others = append(others, entry)
 			continue
 		}
-		if spec, ok := fields.below("f:spec"); ok {
+		if spec, ok := fields.child("f:spec"); ok {
 			specs = append(specs, spec)
 			delete(fields, "f:spec")
 		}
@@ -86,7 +86,7 @@ func ownedByOperator(live *unstructured.Unstructured) []metav1.ManagedFieldsEntr
 			others = append(others, entry)
 		}
 	}
-	own["f:spec"] = everything(live.Object["spec"], specs)
+	own["f:spec"] = allFields(live.Object["spec"], specs)
 	return append(others, metav1.ManagedFieldsEntry{
 		Manager: resources.FieldManager, Operation: metav1.ManagedFieldsOperationApply, APIVersion: live.GetAPIVersion(),
 		FieldsType: "FieldsV1", FieldsV1: metav1.NewFieldsV1(asJSON(own)),
@@ -95,21 +95,21 @@ func ownedByOperator(live *unstructured.Unstructured) []metav1.ManagedFieldsEntr
 
 // allFields returns the set of all fields of a value, including unowned ones such as defaults. The owners'
 // sets show which lists are owned per item.
-func everything(value any, owners []fieldSet) map[string]any {
+func allFields(value any, owners []fieldSet) map[string]any {
 	out := map[string]any{}
-	if !slices.ContainsFunc(owners, func(s fieldSet) bool { return !s.whole() }) {
+	if !slices.ContainsFunc(owners, func(s fieldSet) bool { return !s.isAtomic() }) {
 		return out
 	}
 	switch v := value.(type) {
 	case map[string]any:
 		for name, field := range v {
-			out["f:"+name] = everything(field, allBelow(owners, "f:"+name))
+			out["f:"+name] = allFields(field, children(owners, "f:"+name))
 		}
 	case []any:
 		for _, item := range v {
 			for _, owner := range owners {
-				if element := owner.elementOf(item); element != "" {
-					fields := everything(item, allBelow(owners, element))
+				if element := owner.elementForItem(item); element != "" {
+					fields := allFields(item, children(owners, element))
 					fields["."] = map[string]any{}
 					out[element] = fields
 				}
@@ -119,11 +119,11 @@ func everything(value any, owners []fieldSet) map[string]any {
 	return out
 }
 
-func allBelow(sets []fieldSet, element string) []fieldSet {
+func children(sets []fieldSet, element string) []fieldSet {
 	var out []fieldSet
 	for _, s := range sets {
-		if below, ok := s.below(element); ok {
-			out = append(out, below)
+		if child, ok := s.child(element); ok {
+			out = append(out, child)
 		}
 	}
 	return out

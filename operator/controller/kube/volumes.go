@@ -15,16 +15,16 @@ import (
 
 // BoundVolume returns the PersistentVolume that a PVC is bound to. It returns nil if the PVC is unbound, or
 // if the operator may not read volumes.
-func VolumeOf(ctx context.Context, live client.Reader, claim *corev1.PersistentVolumeClaim) (*corev1.PersistentVolume, error) {
-	if claim.Spec.VolumeName == "" {
+func BoundVolume(ctx context.Context, live client.Reader, pvc *corev1.PersistentVolumeClaim) (*corev1.PersistentVolume, error) {
+	if pvc.Spec.VolumeName == "" {
 		return nil, nil
 	}
 	pv := &corev1.PersistentVolume{}
-	switch err := live.Get(ctx, client.ObjectKey{Name: claim.Spec.VolumeName}, pv); {
-	case unreadable(err):
+	switch err := live.Get(ctx, client.ObjectKey{Name: pvc.Spec.VolumeName}, pv); {
+	case isNotFoundOrForbidden(err):
 		return nil, nil
 	case err != nil:
-		return nil, fmt.Errorf("get the volume of %s: %w", claim.Name, err)
+		return nil, fmt.Errorf("get the volume of %s: %w", pvc.Name, err)
 	}
 	return pv, nil
 }
@@ -37,8 +37,8 @@ func LostArtifact(ctx context.Context, live client.Reader, b *v1alpha1.MetaStore
 	if to == nil {
 		return "", nil
 	}
-	claim, err := Fetch(ctx, live, b, to.ClaimName, &corev1.PersistentVolumeClaim{})
-	if err != nil || claim != nil && claim.DeletionTimestamp == nil && !b.Status.StartedAt.Before(&claim.CreationTimestamp) {
+	pvc, err := Fetch(ctx, live, b, to.ClaimName, &corev1.PersistentVolumeClaim{})
+	if err != nil || pvc != nil && pvc.DeletionTimestamp == nil && !b.Status.StartedAt.Before(&pvc.CreationTimestamp) {
 		return "", err
 	}
 	return fmt.Sprintf("PVC %s was deleted, and the backup with it", to.ClaimName), nil
@@ -50,7 +50,7 @@ func Nodes(ctx context.Context, live client.Reader, selector labels.Selector) (n
 	list := &metav1.PartialObjectMetadataList{}
 	list.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("NodeList"))
 	switch err := live.List(ctx, list, client.MatchingLabelsSelector{Selector: selector}); {
-	case unreadable(err):
+	case isNotFoundOrForbidden(err):
 		return nil, false, nil
 	case err != nil:
 		return nil, false, fmt.Errorf("list nodes: %w", err)
@@ -58,4 +58,6 @@ func Nodes(ctx context.Context, live client.Reader, selector labels.Selector) (n
 	return list.Items, true, nil
 }
 
-func unreadable(err error) bool { return apierrors.IsNotFound(err) || apierrors.IsForbidden(err) }
+func isNotFoundOrForbidden(err error) bool {
+	return apierrors.IsNotFound(err) || apierrors.IsForbidden(err)
+}

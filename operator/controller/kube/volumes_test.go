@@ -12,7 +12,7 @@ import (
 )
 
 // The operator's clock is behind in this test, so the backup appears to finish before it started.
-func TestABackupIsLostWithItsClaim(t *testing.T) {
+func TestBackupIsLostWithItsPVC(t *testing.T) {
 	began := metav1.NewTime(time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC))
 	ended := metav1.NewTime(began.Add(-time.Hour))
 	b := &v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Namespace: "apps", Name: "b"}}

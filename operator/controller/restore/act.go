@@ -28,8 +28,8 @@ func (r *Reconciler) act(ctx context.Context, o *observation, d restore.Decision
 	if d.Action == restore.Nothing {
 		return nil
 	}
-	if err := r.take(ctx, o, d); err != nil {
-		if !kube.IsOutdated(err) && !apierrors.IsAlreadyExists(err) {
+	if err := r.execute(ctx, o, d); err != nil {
+		if !kube.IsStale(err) && !apierrors.IsAlreadyExists(err) {
 			r.Events.Eventf(o.restore, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Action, err)
@@ -39,38 +39,38 @@ func (r *Reconciler) act(ctx context.Context, o *observation, d restore.Decision
 	return nil
 }
 
-func (r *Reconciler) take(ctx context.Context, o *observation, d restore.Decision) error {
+func (r *Reconciler) execute(ctx context.Context, o *observation, d restore.Decision) error {
 	switch d.Action {
-	case restore.Hold, restore.Release:
-		return r.hold(ctx, o, d.Action == restore.Hold)
+	case restore.AddFinalizer, restore.RemoveFinalizer:
+		return r.setFinalizer(ctx, o, d.Action == restore.AddFinalizer)
 	case restore.StartJob:
 		return r.startJob(ctx, o, d.Task)
 	case restore.StopJob:
 		return kube.DeleteObserved(ctx, r.Client, o.jobs[d.Task], client.PropagationPolicy(metav1.DeletePropagationForeground))
 	case restore.StartBackup:
 		return r.Client.Create(ctx, preRestoreBackup(o), client.FieldOwner(resources.FieldManager))
-	case restore.MakeClaim:
-		return r.makeClaim(ctx, o, d)
-	case restore.MarkClaim:
-		return r.markClaim(ctx, o, d)
+	case restore.CreatePVC:
+		return r.createPVC(ctx, o, d)
+	case restore.WriteMarker:
+		return r.writeMarker(ctx, o, d)
 	case restore.MarkServed:
 		return r.markServed(ctx, o)
-	case restore.EndMark:
-		return r.endMark(ctx, o)
-	case restore.DropClaim:
-		return kube.DeleteObserved(ctx, r.Client, o.claim)
-	case restore.Allow:
-		return r.patch(ctx, o.cluster, kube.AnnotationPatch(v1alpha1.AnnotationRecoverQuorum, cluster.PermissionOf(o.restore)))
-	case restore.Disallow:
+	case restore.RemoveMarker:
+		return r.removeMarker(ctx, o)
+	case restore.DeletePVC:
+		return kube.DeleteObserved(ctx, r.Client, o.seedPVC)
+	case restore.AllowRecovery:
+		return r.patch(ctx, o.cluster, kube.AnnotationPatch(v1alpha1.AnnotationRecoverQuorum, cluster.ApprovalForRestore(o.restore)))
+	case restore.RevokeRecovery:
 		return r.patch(ctx, o.cluster, kube.AnnotationPatch(v1alpha1.AnnotationRecoverQuorum, nil))
-	case restore.NoteDone:
-		return r.noteDone(ctx, o)
+	case restore.RecordRestore:
+		return r.recordKeyspaceRestore(ctx, o)
 	}
 	return fmt.Errorf("unknown action: %q", d.Action)
 }
 
 // setFinalizer adds or removes the restore's finalizer.
-func (r *Reconciler) hold(ctx context.Context, o *observation, on bool) error {
+func (r *Reconciler) setFinalizer(ctx context.Context, o *observation, on bool) error {
 	changed := o.restore.DeepCopy()
 	if on {
 		controllerutil.AddFinalizer(changed, v1alpha1.FinalizerRestore)
@@ -86,13 +86,13 @@ func (r *Reconciler) hold(ctx context.Context, o *observation, on bool) error {
 const annotationImage = "metastore.io/image"
 
 // jobBuilder returns the builder for a restore's Jobs.
-func (r *Reconciler) jobs(o *observation) resources.RestoreJobs {
+func (r *Reconciler) jobBuilder(o *observation) resources.RestoreJobs {
 	return resources.RestoreJobs{Builder: r.builder(o), Restore: o.restore, DeadlineSeconds: int64(r.Limits.JobTimeout.Seconds())}
 }
 
 func (r *Reconciler) builder(o *observation) resources.Builder {
-	return resources.For(o.cluster, r.image(o.cluster), v1alpha1.EffectiveTuning{}).WithUsers(r.Users).
-		WithArchitectures(resources.ArchitecturesBeside(o.cluster, r.Architectures))
+	return resources.NewBuilder(o.cluster, r.image(o.cluster), v1alpha1.EffectiveTuning{}).WithUIDPolicy(r.UIDPolicy).
+		WithArchitectures(resources.JobArchitectures(o.cluster, r.Architectures))
 }
 
 // image returns the image of the cluster's members, which Jobs use too.
@@ -107,7 +107,7 @@ func (r *Reconciler) image(c *v1alpha1.MetaStoreCluster) string {
 // may be unable to pull the cluster's image, or that image may lack the command. The exception is a newer
 // cluster in the same namespace, whose backups the default image may be unable to read.
 func (r *Reconciler) jobImage(o *observation, t restore.Task) string {
-	if s := &o.cluster.Status; t == restore.Load && s.Image != "" && resources.AtLeast(r.ServerImage, s.Version) != r.ServerImage {
+	if s := &o.cluster.Status; t == restore.Load && s.Image != "" && resources.ImageAtLeast(r.ServerImage, s.Version) != r.ServerImage {
 		return s.Image
 	}
 	if t == restore.Load || t == restore.Undo && o.restore.Spec.Mode == v1alpha1.RestoreNewCluster {
@@ -117,9 +117,9 @@ func (r *Reconciler) jobImage(o *observation, t restore.Task) string {
 }
 
 func (r *Reconciler) startJob(ctx context.Context, o *observation, task restore.Task) error {
-	jobs, name := r.jobs(o), resources.RestoreJobName(o.restore.Name, string(task))
+	jobs, name := r.jobBuilder(o), resources.RestoreJobName(o.restore.Name, string(task))
 	var err error
-	if jobs.LikeMember, err = r.refusesSmall(ctx, o, name); err != nil {
+	if jobs.UseMemberRequests, err = r.rejectedForSmallRequests(ctx, o, name); err != nil {
 		return err
 	}
 	var job *batchv1.Job
@@ -129,18 +129,18 @@ func (r *Reconciler) startJob(ctx context.Context, o *observation, task restore.
 		if o.archivedUntil != nil {
 			metav1.SetMetaDataAnnotation(&job.ObjectMeta, annotationArchivedUntil, o.archivedUntil.UTC().Format(time.RFC3339))
 		}
-	case restore.Fill:
-		job = jobs.Fill(name, o.verifiedSource(r.jobImage(o, task)), resources.Filling{Token: o.world.Mark.Token, PeerTLS: peersWantTLS(o.cluster), Bump: max(o.world.Bump, o.world.Mark.Bump)})
+	case restore.RestoreVolume:
+		job = jobs.RestoreVolume(name, o.verifiedSource(r.jobImage(o, task)), resources.RestoreOptions{Token: o.state.Marker.Token, PeerTLS: peersWantTLS(o.cluster), Bump: max(o.state.Bump, o.state.Marker.Bump)})
 	case restore.Undo:
 		job = jobs.Undo(name)
 		job.Spec.Template.Spec.Containers[0].Image = r.jobImage(o, task)
 	case restore.Finish:
-		pod, err := kube.Fetch(ctx, r.Live, o.restore, resources.PodName(o.cluster.Name, cluster.Seed), &corev1.Pod{})
+		pod, err := kube.Fetch(ctx, r.Live, o.restore, resources.PodName(o.cluster.Name, cluster.SeedOrdinal), &corev1.Pod{})
 		if err != nil {
 			return err
 		}
 		if pod == nil {
-			return kube.ErrOutdated
+			return kube.ErrStale
 		}
 		job = jobs.Finish(name, pod.Spec.SecurityContext)
 	case restore.Load:
@@ -148,12 +148,12 @@ func (r *Reconciler) startJob(ctx context.Context, o *observation, task restore.
 	default:
 		return fmt.Errorf("unknown task: %q", task)
 	}
-	if task == restore.Fill || task == restore.Undo {
+	if task == restore.RestoreVolume || task == restore.Undo {
 		if err := r.checkNoMemberRuns(ctx, o); err != nil {
 			return err
 		}
 	}
-	if err := kube.PlaceBesideArchiver(ctx, r.Live, job); err != nil {
+	if err := kube.ColocateWithArchiver(ctx, r.Live, job); err != nil {
 		return err
 	}
 	// A webhook may change the image in the Job's template.
@@ -164,13 +164,13 @@ func (r *Reconciler) startJob(ctx context.Context, o *observation, task restore.
 // rejectedForSmallRequests reports whether admission control has rejected the Job's pod, possibly because its
 // resource requests are too small. An exceeded quota does not count, because a larger pod would not fit
 // either. Neither does a webhook that did not respond.
-func (r *Reconciler) refusesSmall(ctx context.Context, o *observation, job string) (bool, error) {
-	why, err := kube.RefusedPod(ctx, r.Live, o.restore.Namespace, "Job", job, "its pod", func(string) bool { return true })
+func (r *Reconciler) rejectedForSmallRequests(ctx context.Context, o *observation, job string) (bool, error) {
+	why, err := kube.PodRejection(ctx, r.Live, o.restore.Namespace, "Job", job, "its pod", func(string) bool { return true })
 	refused := strings.Contains(why, "forbidden") || strings.Contains(why, "denied the request")
 	return refused && !strings.Contains(why, "exceeded quota"), err
 }
 
-// checkNoMemberRuns returns kube.ErrStale while any member pod exists. The cluster's reconciler has reported
+// checkNoMemberRuns returns kube.ErrReconnect while any member pod exists. The cluster's reconciler has reported
 // that the members have stopped, but it reads pods from a cache.
 func (r *Reconciler) checkNoMemberRuns(ctx context.Context, o *observation) error {
 	list := &corev1.PodList{}
@@ -179,7 +179,7 @@ func (r *Reconciler) checkNoMemberRuns(ctx context.Context, o *observation) erro
 	case err != nil:
 		return fmt.Errorf("list the members' pods: %w", err)
 	case len(list.Items) > 0:
-		return kube.ErrOutdated
+		return kube.ErrStale
 	}
 	return nil
 }
@@ -207,8 +207,8 @@ func preRestoreBackup(o *observation) *v1alpha1.MetaStoreBackup {
 }
 
 // initialMarker returns the first marker that the restore writes.
-func (o *observation) firstMark(d restore.Decision) restore.Mark {
-	m := restore.Mark{
+func (o *observation) initialMarker(d restore.Decision) restore.Marker {
+	m := restore.Marker{
 		Restore: o.restore.Name, UID: string(o.restore.UID), Bump: d.Bump, PinnableImage: o.pinnableImage,
 		Token: cluster.RestoredToken(o.cluster, o.restore),
 	}
@@ -218,57 +218,57 @@ func (o *observation) firstMark(d restore.Decision) restore.Mark {
 	return m
 }
 
-func (r *Reconciler) makeClaim(ctx context.Context, o *observation, d restore.Decision) error {
-	m := o.firstMark(d)
-	m.Phase, m.PhaseAt = d.Phase, o.world.Now
+func (r *Reconciler) createPVC(ctx context.Context, o *observation, d restore.Decision) error {
+	m := o.initialMarker(d)
+	m.Phase, m.PhaseAt = d.Phase, o.state.Now
 	text, err := json.Marshal(m)
 	if err != nil {
 		return fmt.Errorf("encode the restore marker: %w", err)
 	}
-	return r.Client.Create(ctx, r.builder(o).SeedClaim(map[string]string{plan.AnnotationRestore: string(text)}), client.FieldOwner(resources.FieldManager))
+	return r.Client.Create(ctx, r.builder(o).SeedPVC(map[string]string{plan.AnnotationRestore: string(text)}), client.FieldOwner(resources.FieldManager))
 }
 
-func (r *Reconciler) markClaim(ctx context.Context, o *observation, d restore.Decision) error {
-	m := o.firstMark(d)
-	if o.world.Mark != nil {
-		m = *o.world.Mark
+func (r *Reconciler) writeMarker(ctx context.Context, o *observation, d restore.Decision) error {
+	m := o.initialMarker(d)
+	if o.state.Marker != nil {
+		m = *o.state.Marker
 	}
-	m.Phase, m.PhaseAt, m.Undo, m.Unwritten = d.Phase, o.world.Now, d.Undo, d.Unwritten
-	patch, err := cluster.RestoreMarkPatch(o.claim, m)
+	m.Phase, m.PhaseAt, m.Undo, m.Unwritten = d.Phase, o.state.Now, d.Undo, d.Unwritten
+	patch, err := cluster.RestoreMarkPatch(o.seedPVC, m)
 	if err != nil {
 		return err
 	}
-	if o.world.Mark == nil && o.claim.Annotations[resources.AnnotationToken] == "" {
+	if o.state.Marker == nil && o.seedPVC.Annotations[resources.AnnotationToken] == "" {
 		// The members' ConfigMap is about to get a new cluster token, and a rollback needs the old one.
 		token := string(o.cluster.UID)
-		if o.settings != nil {
-			token = cluster.SettingsToken(o.settings)
+		if o.memberConfig != nil {
+			token = cluster.ConfigMapToken(o.memberConfig)
 		}
 		patch["metadata"].(map[string]any)["annotations"].(map[string]any)[resources.AnnotationToken] = token
 	}
-	return r.patch(ctx, o.claim, patch)
+	return r.patch(ctx, o.seedPVC, patch)
 }
 
 func (r *Reconciler) markServed(ctx context.Context, o *observation) error {
-	m := *o.world.Mark
+	m := *o.state.Marker
 	m.Served = true
-	patch, err := cluster.RestoreMarkPatch(o.claim, m)
+	patch, err := cluster.RestoreMarkPatch(o.seedPVC, m)
 	if err != nil {
 		return err
 	}
-	return r.patch(ctx, o.claim, patch)
+	return r.patch(ctx, o.seedPVC, patch)
 }
 
 // removeMarker removes the marker, so that the cluster resumes with the restored data, or with its previous
 // data after a rollback.
-func (r *Reconciler) endMark(ctx context.Context, o *observation) error {
+func (r *Reconciler) removeMarker(ctx context.Context, o *observation) error {
 	annotations := map[string]any{plan.AnnotationRestore: nil}
-	if o.world.Mark.Undo == nil {
-		annotations[resources.AnnotationToken] = o.world.Mark.Token
-		cluster.NoteRequests(annotations, append(cluster.Requests(o.claims...), cluster.RestoreRequest(o.restore)))
+	if o.state.Marker.Undo == nil {
+		annotations[resources.AnnotationToken] = o.state.Marker.Token
+		cluster.RecordRequests(annotations, append(cluster.CompletedRequests(o.pvcs...), cluster.RestoreRequest(o.restore)))
 	}
-	return r.patch(ctx, o.claim, map[string]any{"metadata": map[string]any{
-		"annotations": annotations, "resourceVersion": o.claim.ResourceVersion,
+	return r.patch(ctx, o.seedPVC, map[string]any{"metadata": map[string]any{
+		"annotations": annotations, "resourceVersion": o.seedPVC.ResourceVersion,
 	}})
 }
 

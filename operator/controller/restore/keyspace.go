@@ -20,7 +20,7 @@ import (
 const annotationKeyspaceUID = "metastore.io/keyspace-uid"
 
 // restorableReasons are the Ready=False reasons with which a keyspace can still be restored.
-var restorable = []string{v1alpha1.ReasonAwaitingRestore, v1alpha1.ReasonKeyspaceFull, v1alpha1.ReasonKeyspaceCorrupt}
+var restorableReasons = []string{v1alpha1.ReasonAwaitingRestore, v1alpha1.ReasonKeyspaceFull, v1alpha1.ReasonKeyspaceCorrupt}
 
 // observeKeyspace reads the target MetaStoreKeyspace and its Secret, in mode Keyspace.
 func (r *Reconciler) observeKeyspace(ctx context.Context, o *observation) (err error) {
@@ -29,17 +29,17 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observation) (err e
 		return err
 	}
 	k := o.keyspace
-	f := &restore.Keyspace{Awaits: k.Spec.Bootstrap != nil && k.Spec.Bootstrap.Restore == o.restore.Name, Deleting: k.DeletionTimestamp != nil, Message: "it has not reported a status yet"}
-	o.world.Keyspace, o.world.Confirmed = f, s.ConfirmKeyspaceName != ""
-	f.Noted = slices.Contains(cluster.Requests(k), cluster.RestoreRequest(o.restore))
-	o.world.CarriedOut = f.Noted || f.Awaits && cluster.HasBegun(k)
-	if !f.Awaits { // a recreated keyspace may be bootstrapped from the same restore again
-		if o.claims, err = r.claimsOf(ctx, cluster.KeyOf(k)); err != nil {
+	f := &restore.Keyspace{BootstrapsFromRestore: k.Spec.Bootstrap != nil && k.Spec.Bootstrap.Restore == o.restore.Name, Deleting: k.DeletionTimestamp != nil, Message: "it has not reported a status yet"}
+	o.state.Keyspace, o.state.Confirmed = f, s.ConfirmKeyspaceName != ""
+	f.RestoreRecorded = slices.Contains(cluster.CompletedRequests(k), cluster.RestoreRequest(o.restore))
+	o.state.AlreadyApplied = f.RestoreRecorded || f.BootstrapsFromRestore && cluster.IsBootstrapped(k)
+	if !f.BootstrapsFromRestore { // a recreated keyspace may be bootstrapped from the same restore again
+		if o.pvcs, err = r.memberPVCs(ctx, cluster.KeyOf(k)); err != nil {
 			return err
 		}
-		o.world.CarriedOut = o.world.CarriedOut || cluster.KeyspaceRestored(o.restore, o.claims)
+		o.state.AlreadyApplied = o.state.AlreadyApplied || cluster.KeyspaceRestored(o.restore, o.pvcs)
 	}
-	if o.cluster, err = r.clusterOf(ctx, o); err != nil || o.cluster == nil {
+	if o.cluster, err = r.keyspaceCluster(ctx, o); err != nil || o.cluster == nil {
 		return err
 	}
 	ready := meta.FindStatusCondition(k.Status.Conditions, v1alpha1.ConditionReady)
@@ -51,11 +51,11 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observation) (err e
 	if ready.Reason == v1alpha1.ReasonAwaitingRestore { // the keyspace's message would quote this restore's message
 		secret, f.Message = resources.BootstrapSecretName(k), "it has no Secret yet"
 	}
-	if secret == "" || ready.Status != metav1.ConditionTrue && !slices.Contains(restorable, ready.Reason) {
+	if secret == "" || ready.Status != metav1.ConditionTrue && !slices.Contains(restorableReasons, ready.Reason) {
 		return nil
 	}
 	o.secret, err = kube.Fetch(ctx, r.Live, o.restore, secret, &corev1.Secret{})
-	if o.secret != nil && !kube.IsSecretOf(o.secret, k) {
+	if o.secret != nil && !kube.IsKeyspaceSecret(o.secret, k) {
 		o.secret, f.Message = nil, "Secret "+secret+" does not belong to it"
 	}
 	f.Usable = o.secret != nil && len(o.secret.Data[resources.KeyspaceKeyEndpoint]) > 0
@@ -64,7 +64,7 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observation) (err e
 
 // keyspaceCluster returns the cluster that hosts the keyspace. Jobs inherit the members' pod settings only
 // within the same namespace, so a cluster in another namespace is replaced by an empty one.
-func (r *Reconciler) clusterOf(ctx context.Context, o *observation) (*v1alpha1.MetaStoreCluster, error) {
+func (r *Reconciler) keyspaceCluster(ctx context.Context, o *observation) (*v1alpha1.MetaStoreCluster, error) {
 	key := cluster.KeyOf(o.keyspace)
 	if key.Namespace == o.restore.Namespace {
 		return kube.Fetch(ctx, r.Live, o.restore, key.Name, &v1alpha1.MetaStoreCluster{})
@@ -91,18 +91,18 @@ func (r *Reconciler) loadJob(o *observation, jobs resources.RestoreJobs, name st
 // recordKeyspaceRestore records that this restore was applied, first on the cluster's PVCs and then on the
 // MetaStoreKeyspace. The PVCs are needed because both custom resources may be recreated while the data
 // remains.
-func (r *Reconciler) noteDone(ctx context.Context, o *observation) error {
-	for _, claim := range o.claims {
+func (r *Reconciler) recordKeyspaceRestore(ctx context.Context, o *observation) error {
+	for _, pvc := range o.pvcs {
 		annotations := map[string]any{}
-		cluster.NoteKeyspaceRestored(annotations, o.restore, o.claims)
-		if err := r.patch(ctx, claim, map[string]any{"metadata": map[string]any{"annotations": annotations, "resourceVersion": claim.ResourceVersion}}); err != nil {
+		cluster.RecordKeyspaceRestored(annotations, o.restore, o.pvcs)
+		if err := r.patch(ctx, pvc, map[string]any{"metadata": map[string]any{"annotations": annotations, "resourceVersion": pvc.ResourceVersion}}); err != nil {
 			return err
 		}
 	}
 	annotations := map[string]any{}
-	cluster.NoteRequests(annotations, append(cluster.Requests(o.keyspace), cluster.RestoreRequest(o.restore)))
+	cluster.RecordRequests(annotations, append(cluster.CompletedRequests(o.keyspace), cluster.RestoreRequest(o.restore)))
 	if o.keyspace.Spec.Bootstrap != nil { // also after a different restore, whose data the bootstrap must not replace
-		cluster.NoteBegun(annotations, o.keyspace)
+		cluster.MarkBootstrapped(annotations, o.keyspace)
 	}
 	return r.patch(ctx, o.keyspace, map[string]any{"metadata": map[string]any{"annotations": annotations, "resourceVersion": o.keyspace.ResourceVersion}})
 }

@@ -27,17 +27,17 @@ type observation struct {
 	restore *v1alpha1.MetaStoreRestore
 	// cluster and seedPVC, the first member's PVC, are nil if they do not exist.
 	cluster *v1alpha1.MetaStoreCluster
-	claim   *corev1.PersistentVolumeClaim
+	seedPVC *corev1.PersistentVolumeClaim
 	// memberConfig is the members' ConfigMap, or nil if it does not exist.
-	settings *corev1.ConfigMap
+	memberConfig *corev1.ConfigMap
 	// pvcs are the PVCs of all members.
-	claims   []*corev1.PersistentVolumeClaim
+	pvcs     []*corev1.PersistentVolumeClaim
 	source   resources.Source
 	jobs     map[restore.Task]*batchv1.Job
 	manifest *v1alpha1.BackupManifest
 	// recoveryPoint is the point that was selected from a change archive. It is nil before the verification,
 	// and for other sources.
-	moment *v1alpha1.Moment
+	recoveryPoint *v1alpha1.Moment
 	// archivedUntil is the end of the recovery window according to the source schedule. It is nil unless the
 	// latest point is restored.
 	archivedUntil *metav1.Time
@@ -46,40 +46,40 @@ type observation struct {
 	// keyspace and its secret are set in mode Keyspace, if they exist.
 	keyspace *v1alpha1.MetaStoreKeyspace
 	secret   *corev1.Secret
-	world    restore.World
+	state    restore.State
 }
 
 // tasksForMode returns the tasks that a restore mode can run.
-func tasksOf(mode v1alpha1.RestoreMode) []restore.Task {
+func tasksForMode(mode v1alpha1.RestoreMode) []restore.Task {
 	if mode == v1alpha1.RestoreKeyspace {
 		return []restore.Task{restore.Load}
 	}
-	return []restore.Task{restore.Verify, restore.Fill, restore.Undo, restore.Finish}
+	return []restore.Task{restore.Verify, restore.RestoreVolume, restore.Undo, restore.Finish}
 }
 
-func held(r *v1alpha1.MetaStoreRestore) bool {
+func hasFinalizer(r *v1alpha1.MetaStoreRestore) bool {
 	return slices.Contains(r.Finalizers, v1alpha1.FinalizerRestore)
 }
 
 func (r *Reconciler) observe(ctx context.Context, object *v1alpha1.MetaStoreRestore) (*observation, error) {
-	o := &observation{restore: object, moment: object.Status.RestoredUntil, jobs: map[restore.Task]*batchv1.Job{}}
+	o := &observation{restore: object, recoveryPoint: object.Status.RestoredUntil, jobs: map[restore.Task]*batchv1.Job{}}
 	s := &object.Spec
-	o.world = restore.World{
+	o.state = restore.State{
 		Now: r.Now(), Limits: r.Limits, Name: object.Name, Mode: s.Mode, FinishCommand: resources.FinishCommand(object),
-		Deleting: object.DeletionTimestamp != nil, HasFinalizer: held(object), Finished: kube.RestoreFinished(object),
+		Deleting: object.DeletionTimestamp != nil, HasFinalizer: hasFinalizer(object), Finished: kube.RestoreFinished(object),
 		Bump: ptr.Deref(s.RevisionBump, v1alpha1.DefaultRevisionBump), BackupFirst: s.PreRestoreBackup != nil,
 		Jobs: map[restore.Task]restore.Job{},
 	}
 	if n := len(object.Status.Steps); n > 0 {
 		last := object.Status.Steps[n-1]
-		o.world.Step, o.world.StepStartedAt = last.Name, last.StartedAt.Time
+		o.state.Step, o.state.StepStartedAt = last.Name, last.StartedAt.Time
 	}
-	looks := []func(context.Context, *observation) error{r.observeClaims, r.observeCluster, r.observeClaim, r.observeSource, r.observeJobs, r.observeBackup, r.observeKeyspaceRevisions}
+	observers := []func(context.Context, *observation) error{r.observePVCs, r.observeCluster, r.observeSeedPVC, r.observeSource, r.observeJobs, r.observeBackup, r.observeKeyspaceRevisions}
 	if s.Mode == v1alpha1.RestoreKeyspace {
-		looks = []func(context.Context, *observation) error{r.observeKeyspace, r.observeSource, r.observeJobs, r.observeKeyspaceRecord}
+		observers = []func(context.Context, *observation) error{r.observeKeyspace, r.observeSource, r.observeJobs, r.observeKeyspaceRecord}
 	}
-	for _, look := range looks {
-		if err := look(ctx, o); err != nil {
+	for _, observer := range observers {
+		if err := observer(ctx, o); err != nil {
 			return nil, err
 		}
 	}
@@ -91,11 +91,11 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observation) (err er
 		return err
 	}
 	c := o.cluster
-	requests := cluster.Requests(o.claims...)
+	requests := cluster.CompletedRequests(o.pvcs...)
 	f := &restore.Cluster{
 		HasServed: c.Status.ClusterID != "", Paused: c.Spec.Paused, Hibernated: c.Spec.Hibernated, Deleting: c.DeletionTimestamp != nil,
 		Available: meta.IsStatusConditionTrue(c.Status.Conditions, v1alpha1.ConditionAvailable), Revision: c.Status.Revision,
-		RecoveryAllowed: cluster.RecoveryAllowed(c, requests), NextPermission: cluster.NextPermission(c, requests), Message: "it has not reported a status yet",
+		RecoveryAllowed: cluster.RecoveryApproved(c, requests), NextPermission: cluster.NextApproval(c, requests), Message: "it has not reported a status yet",
 	}
 	if b := c.Spec.Bootstrap; b != nil {
 		f.BootstrapRestore = b.Restore
@@ -104,74 +104,74 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observation) (err er
 		f.Message = ready.Message
 	}
 	if users := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionAuthReady); users != nil {
-		f.PasswordRefused = users.Reason == plan.ReasonRefused
+		f.PasswordRejected = users.Reason == plan.ReasonCredentialsRefused
 	}
 	if valid := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionConfigValid); valid != nil && valid.Status == metav1.ConditionFalse {
-		f.Invalid = valid.Message
+		f.SpecError = valid.Message
 	}
 	if available := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionAvailable); available != nil {
 		f.DataLost = available.Reason == plan.ReasonDataLost
 	}
-	o.world.Cluster = f
-	f.Unreported = !f.HasServed && o.recordedCluster() != ""
-	f.ClaimsEnding = slices.ContainsFunc(o.claims, func(claim *corev1.PersistentVolumeClaim) bool {
-		return claim.DeletionTimestamp != nil || cluster.OfEarlier(claim, c)
+	o.state.Cluster = f
+	f.HasUnadoptedData = !f.HasServed && o.recordedClusterID() != ""
+	f.PVCsTerminating = slices.ContainsFunc(o.pvcs, func(pvc *corev1.PersistentVolumeClaim) bool {
+		return pvc.DeletionTimestamp != nil || cluster.OwnedByPreviousCluster(pvc, c)
 	})
 	if o.restore.Spec.Mode != v1alpha1.RestoreForceNewCluster {
-		o.settings, err = kube.Fetch(ctx, r.Live, o.restore, resources.MembersName(c.Name), &corev1.ConfigMap{})
+		o.memberConfig, err = kube.Fetch(ctx, r.Live, o.restore, resources.ConfigMapName(c.Name), &corev1.ConfigMap{})
 		return err
 	}
 	if at := c.Status.Recovery; at != nil {
 		f.Recovered = !at.StartedAt.Before(&o.restore.CreationTimestamp)
 	}
-	f.Recovering = slices.ContainsFunc(o.claims, cluster.IsRecovering)
+	f.Recovering = slices.ContainsFunc(o.pvcs, cluster.IsRecovering)
 	return nil
 }
 
-func (r *Reconciler) observeClaims(ctx context.Context, o *observation) error {
-	of := client.ObjectKey{Namespace: o.restore.Namespace, Name: o.restore.Spec.ClusterName}
+func (r *Reconciler) observePVCs(ctx context.Context, o *observation) error {
+	clusterKey := client.ObjectKey{Namespace: o.restore.Namespace, Name: o.restore.Spec.ClusterName}
 	var err error
-	if o.claims, err = r.claimsOf(ctx, of); err != nil {
+	if o.pvcs, err = r.memberPVCs(ctx, clusterKey); err != nil {
 		return err
 	}
 	request := cluster.RestoreRequest(o.restore)
 	if o.restore.Spec.Mode == v1alpha1.RestoreForceNewCluster {
-		request = cluster.PermissionRequest(cluster.PermissionOf(o.restore))
+		request = cluster.ApprovalRequest(cluster.ApprovalForRestore(o.restore))
 	}
-	o.world.CarriedOut = slices.Contains(cluster.Requests(o.claims...), request)
+	o.state.AlreadyApplied = slices.Contains(cluster.CompletedRequests(o.pvcs...), request)
 	return nil
 }
 
-func (r *Reconciler) claimsOf(ctx context.Context, of client.ObjectKey) (all []*corev1.PersistentVolumeClaim, err error) {
-	claims, err := cluster.MemberClaims(ctx, r.Live, r.Live, of, cluster.MaxMembers, nil)
-	for _, ordinal := range slices.Sorted(maps.Keys(claims)) {
-		all = append(all, claims[ordinal])
+func (r *Reconciler) memberPVCs(ctx context.Context, clusterKey client.ObjectKey) (all []*corev1.PersistentVolumeClaim, err error) {
+	pvcs, err := cluster.MemberPVCs(ctx, r.Live, r.Live, clusterKey, cluster.MaxMembers, nil)
+	for _, ordinal := range slices.Sorted(maps.Keys(pvcs)) {
+		all = append(all, pvcs[ordinal])
 	}
 	return all, err
 }
 
 // recordedClusterID returns the ID of the cluster whose data the PVCs hold, or "" if none records one.
-func (o *observation) recordedCluster() string {
-	for _, claim := range o.claims {
-		if id := cluster.RecordedCluster(claim); id != "" {
+func (o *observation) recordedClusterID() string {
+	for _, pvc := range o.pvcs {
+		if id := cluster.RecordedCluster(pvc); id != "" {
 			return id
 		}
 	}
 	return ""
 }
 
-func (r *Reconciler) observeClaim(ctx context.Context, o *observation) (err error) {
+func (r *Reconciler) observeSeedPVC(ctx context.Context, o *observation) (err error) {
 	if o.restore.Spec.Mode == v1alpha1.RestoreForceNewCluster {
 		return nil
 	}
-	if o.claim, err = kube.Fetch(ctx, r.Live, o.restore, resources.ClaimName(o.restore.Spec.ClusterName, cluster.Seed), &corev1.PersistentVolumeClaim{}); err != nil {
+	if o.seedPVC, err = kube.Fetch(ctx, r.Live, o.restore, resources.PVCName(o.restore.Spec.ClusterName, cluster.SeedOrdinal), &corev1.PersistentVolumeClaim{}); err != nil {
 		return err
 	}
-	o.world.Claim, o.world.ClaimEnding = o.claim != nil, o.claim != nil && o.claim.DeletionTimestamp != nil
-	switch m := cluster.RestoreMark(o.claim); {
+	o.state.PVCExists, o.state.PVCTerminating = o.seedPVC != nil, o.seedPVC != nil && o.seedPVC.DeletionTimestamp != nil
+	switch m := cluster.RestoreMark(o.seedPVC); {
 	case m == nil:
 	case m.UID == string(o.restore.UID):
-		o.world.Mark = m
+		o.state.Marker = m
 		return r.observeSeed(ctx, o)
 	default: // a marker is valid only while its restore exists
 		other, err := kube.Fetch(ctx, r.Live, o.restore, m.Restore, &v1alpha1.MetaStoreRestore{})
@@ -180,9 +180,9 @@ func (r *Reconciler) observeClaim(ctx context.Context, o *observation) (err erro
 		}
 		switch {
 		case other != nil && string(other.UID) == m.UID:
-			o.world.OtherMark = m.Restore
+			o.state.OtherRestore = m.Restore
 		case o.cluster != nil: // a partially restored cluster cannot start without another restore
-			o.world.Cluster.Unreported = false
+			o.state.Cluster.HasUnadoptedData = false
 		}
 	}
 	return nil
@@ -190,20 +190,20 @@ func (r *Reconciler) observeClaim(ctx context.Context, o *observation) (err erro
 
 // observeSeed determines when the restored member could start, and whether it has served.
 func (r *Reconciler) observeSeed(ctx context.Context, o *observation) error {
-	if o.cluster == nil || o.world.Mark.Phase != plan.RestoreStarting {
+	if o.cluster == nil || o.state.Marker.Phase != plan.RestoreStarting {
 		return nil
 	}
-	pod, err := kube.Fetch(ctx, r.Live, o.restore, resources.PodName(o.cluster.Name, cluster.Seed), &corev1.Pod{})
+	pod, err := kube.Fetch(ctx, r.Live, o.restore, resources.PodName(o.cluster.Name, cluster.SeedOrdinal), &corev1.Pod{})
 	if pod == nil || err != nil {
 		return err
 	}
-	o.world.Cluster.SeedStartedAt, o.world.Cluster.SeedServed = canStartSince(pod), hasServed(pod)
+	o.state.Cluster.SeedStartedAt, o.state.Cluster.SeedServed = sandboxReadyTime(pod), hasServed(pod)
 	return nil
 }
 
 // sandboxReadyTime returns when a pod got its volumes and network, or zero if it has not. Kubernetes before
 // 1.29 does not report that condition, so the pod's start time is used instead.
-func canStartSince(pod *corev1.Pod) time.Time {
+func sandboxReadyTime(pod *corev1.Pod) time.Time {
 	c := kube.PodCondition(pod, corev1.PodReadyToStartContainers)
 	switch {
 	case pod.Status.StartTime == nil, c != nil && c.Status != corev1.ConditionTrue:
@@ -221,36 +221,36 @@ func hasServed(pod *corev1.Pod) bool {
 	if c == nil || pod.Status.StartTime == nil {
 		return false
 	}
-	return c.Status == corev1.ConditionTrue || c.LastTransitionTime.After(pod.Status.StartTime.Add(firstStatus))
+	return c.Status == corev1.ConditionTrue || c.LastTransitionTime.After(pod.Status.StartTime.Add(initialStatusDelay))
 }
 
 // initialStatusDelay is the time within which the kubelet reports a new pod's first conditions.
-const firstStatus = 5 * time.Second
+const initialStatusDelay = 5 * time.Second
 
 func (r *Reconciler) observeBackup(ctx context.Context, o *observation) error {
-	if !o.world.BackupFirst {
+	if !o.state.BackupFirst {
 		return nil
 	}
 	b, err := kube.Fetch(ctx, r.Live, o.restore, preRestoreBackupName(o.restore), &v1alpha1.MetaStoreBackup{})
 	if err != nil || b == nil {
 		return err
 	}
-	o.world.Backup = &restore.Backup{Complete: meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete)}
+	o.state.Backup = &restore.Backup{Complete: meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete)}
 	if c := meta.FindStatusCondition(b.Status.Conditions, v1alpha1.ConditionFailed); c != nil && c.Status == "True" {
-		o.world.Backup.Failure = &restore.Failure{Reason: c.Reason, Message: c.Message}
+		o.state.Backup.Failure = &restore.Failure{Reason: c.Reason, Message: c.Message}
 	}
-	if !o.world.Backup.Complete {
+	if !o.state.Backup.Complete {
 		return nil
 	}
 	why, err := kube.LostArtifact(ctx, r.Live, b)
 	if why != "" {
-		o.world.Backup.Failure = &restore.Failure{Reason: "ClaimDeleted", Message: why}
+		o.state.Backup.Failure = &restore.Failure{Reason: "ClaimDeleted", Message: why}
 	}
 	return err
 }
 
 func (r *Reconciler) observeJobs(ctx context.Context, o *observation) error {
-	for _, task := range tasksOf(o.restore.Spec.Mode) {
+	for _, task := range tasksForMode(o.restore.Spec.Mode) {
 		job, err := kube.Fetch(ctx, r.Live, o.restore, resources.RestoreJobName(o.restore.Name, string(task)), &batchv1.Job{})
 		if err != nil {
 			return err
@@ -259,10 +259,10 @@ func (r *Reconciler) observeJobs(ctx context.Context, o *observation) error {
 			continue // a Job of a previous restore with this name is about to be garbage-collected
 		}
 		if task == restore.Load && o.keyspace != nil {
-			o.world.Keyspace.IsNew = job.Annotations[annotationKeyspaceUID] != string(o.keyspace.UID)
+			o.state.Keyspace.Recreated = job.Annotations[annotationKeyspaceUID] != string(o.keyspace.UID)
 		}
 		o.jobs[task] = job
-		if o.world.Jobs[task], err = r.taskFacts(ctx, o, task, job); err != nil {
+		if o.state.Jobs[task], err = r.jobState(ctx, o, task, job); err != nil {
 			return err
 		}
 	}
@@ -271,36 +271,36 @@ func (r *Reconciler) observeJobs(ctx context.Context, o *observation) error {
 
 // jobState returns the state of a task's Job. The Job is done only when its pods have terminated, because a
 // failing Job may have a pod that is still writing.
-func (r *Reconciler) taskFacts(ctx context.Context, o *observation, task restore.Task, job *batchv1.Job) (restore.Job, error) {
+func (r *Reconciler) jobState(ctx context.Context, o *observation, task restore.Task, job *batchv1.Job) (restore.Job, error) {
 	f := restore.Job{Terminating: job.DeletionTimestamp != nil}
-	told, err := kube.JobFacts(ctx, r.Live, r.Live, job)
+	observed, err := kube.JobState(ctx, r.Live, r.Live, job)
 	if err != nil {
 		return f, err
 	}
 	s := job.Status
-	f.Waiting, f.Trouble = !told.Running && s.Succeeded == 0 && s.Failed == 0, told.Trouble
-	f.Outdated = o.cluster != nil && job.Annotations[annotationImage] != r.jobImage(o, task)
-	if _, light := job.Annotations[resources.AnnotationLight]; light && f.Trouble != "" {
-		if f.TooSmall, err = r.refusesSmall(ctx, o, job.Name); err != nil {
+	f.Waiting, f.PodProblem = !observed.Running && s.Succeeded == 0 && s.Failed == 0, observed.PodProblem
+	f.ImageOutdated = o.cluster != nil && job.Annotations[annotationImage] != r.jobImage(o, task)
+	if _, light := job.Annotations[resources.AnnotationReducedRequests]; light && f.PodProblem != "" {
+		if f.RequestsTooSmall, err = r.rejectedForSmallRequests(ctx, o, job.Name); err != nil {
 			return f, err
 		}
 	}
-	ended := jobEnd(job)
-	if ended == nil {
+	terminal := terminalCondition(job)
+	if terminal == nil {
 		return f, nil
 	}
 	f.Done = true
-	result := told.Result
+	result := observed.Result
 	switch {
-	case result == nil && task == restore.Load && ended.Type == batchv1.JobComplete:
+	case result == nil && task == restore.Load && terminal.Type == batchv1.JobComplete:
 		return f, nil // the pod was deleted, but the keyspace has its new contents
 	case result == nil:
-		f.Failure = &restore.Failure{Reason: ended.Reason, Message: fmt.Sprintf("Job %s finished without a result: %s %s", job.Name, ended.Message, told.Trouble)}
+		f.Failure = &restore.Failure{Reason: terminal.Reason, Message: fmt.Sprintf("Job %s finished without a result: %s %s", job.Name, terminal.Message, observed.PodProblem)}
 		return f, nil
 	case !result.OK:
 		f.Failure = &restore.Failure{Reason: result.Reason, Message: result.Message}
-	case ended.Type != batchv1.JobComplete:
-		f.Failure = &restore.Failure{Reason: ended.Reason, Message: ended.Message}
+	case terminal.Type != batchv1.JobComplete:
+		f.Failure = &restore.Failure{Reason: terminal.Reason, Message: terminal.Message}
 	}
 	if f.Failure == nil && result.Until != nil {
 		f.Failure = checkLatest(job, result.Until)
@@ -310,7 +310,7 @@ func (r *Reconciler) taskFacts(ctx context.Context, o *observation, task restore
 		f.Message = result.Message
 	}
 	if f.Failure == nil && result.Until != nil { // RestoreVolume is observed after Verify, so its result wins
-		o.moment = result.Until
+		o.recoveryPoint = result.Until
 	}
 	if task == restore.Verify && result.Pinnable {
 		o.pinnableImage = job.Annotations[annotationImage]
@@ -330,7 +330,7 @@ func (r *Reconciler) taskFacts(ctx context.Context, o *observation, task restore
 	return f, nil
 }
 
-func jobEnd(job *batchv1.Job) *batchv1.JobCondition {
+func terminalCondition(job *batchv1.Job) *batchv1.JobCondition {
 	for i, c := range job.Status.Conditions {
 		if (c.Type == batchv1.JobComplete || c.Type == batchv1.JobFailed) && c.Status == corev1.ConditionTrue {
 			return &job.Status.Conditions[i]

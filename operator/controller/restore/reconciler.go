@@ -61,9 +61,9 @@ type Reconciler struct {
 	// resources.Architectures.
 	Architectures []string
 	// UIDPolicy determines who assigns the user and group IDs of pods.
-	Users  resources.Users
-	Limits restore.Limits
-	Pace   kube.Pace
+	UIDPolicy resources.UIDPolicy
+	Limits    restore.Limits
+	Requeue   kube.RequeueIntervals
 	// Now returns the current time. Tests replace it.
 	Now func() time.Time
 	// Concurrency is the maximum number of concurrent reconciles.
@@ -73,11 +73,11 @@ type Reconciler struct {
 // SetupWithManager registers the reconciler. It does not watch Jobs or clusters, but polls them while a
 // restore is running.
 func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
-	r.Events = kube.ShortenNotes(r.Events)
+	r.Events = kube.TruncateNotes(r.Events)
 	return ctrl.NewControllerManagedBy(mgr).
 		Named("metastorerestore").
 		For(&v1alpha1.MetaStoreRestore{}, builder.WithPredicates(predicate.GenerationChangedPredicate{})).
-		WithOptions(r.Pace.Options(r.Concurrency)).
+		WithOptions(r.Requeue.Options(r.Concurrency)).
 		Complete(r)
 }
 
@@ -87,8 +87,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	if err := r.Client.Get(ctx, req.NamespacedName, object); err != nil {
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
-	if kube.RestoreFinished(object) && !held(object) {
-		return r.keepRecord(ctx, object)
+	if kube.RestoreFinished(object) && !hasFinalizer(object) {
+		return r.ensureRecord(ctx, object)
 	}
 	if err := r.Live.Get(ctx, req.NamespacedName, object); err != nil {
 		return ctrl.Result{}, client.IgnoreNotFound(err)
@@ -97,23 +97,23 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	if err != nil {
 		return ctrl.Result{}, fmt.Errorf("observe state: %w", err)
 	}
-	d := restore.Next(o.world)
+	d := restore.Next(o.state)
 	actErr := r.act(ctx, o, d)
 	if d.Outcome == restore.Complete && hasRecord(object) {
 		r.recordBeforeCompletion(ctx, object)
 	}
-	if err := r.report(ctx, o, d, actErr); err != nil {
+	if err := r.updateStatus(ctx, o, d, actErr); err != nil {
 		return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 	}
 	switch {
-	case kube.IsOutdated(actErr) || apierrors.IsAlreadyExists(actErr):
-		return ctrl.Result{RequeueAfter: r.Pace.Busy}, nil
+	case kube.IsStale(actErr) || apierrors.IsAlreadyExists(actErr):
+		return ctrl.Result{RequeueAfter: r.Requeue.Waiting}, nil
 	case actErr != nil:
 		return ctrl.Result{}, actErr
-	case d.Action == restore.Release:
-		return r.keepRecord(ctx, object)
-	case d.Action != restore.Nothing || d.Outcome != restore.Open:
-		return ctrl.Result{RequeueAfter: r.Pace.Step}, nil
+	case d.Action == restore.RemoveFinalizer:
+		return r.ensureRecord(ctx, object)
+	case d.Action != restore.Nothing || d.Outcome != restore.InProgress:
+		return ctrl.Result{RequeueAfter: r.Requeue.AfterStep}, nil
 	}
-	return ctrl.Result{RequeueAfter: r.Pace.Busy}, nil
+	return ctrl.Result{RequeueAfter: r.Requeue.Waiting}, nil
 }

@@ -30,7 +30,7 @@ import (
 const recordInterval = time.Hour
 
 // recordKeyspace returns the keyspace name under which a restore is recorded.
-func recordedAs(r *v1alpha1.MetaStoreRestore) string {
+func recordKeyspace(r *v1alpha1.MetaStoreRestore) string {
 	if r.Spec.Mode == v1alpha1.RestoreKeyspace {
 		return resources.KeyspaceName(r.Namespace, r.Spec.KeyspaceName)
 	}
@@ -39,24 +39,24 @@ func recordedAs(r *v1alpha1.MetaStoreRestore) string {
 
 // isRecorded reports whether a cluster's data contains a record of the restore.
 func (r *Reconciler) isRecorded(ctx context.Context, c *v1alpha1.MetaStoreCluster, object *v1alpha1.MetaStoreRestore) (bool, error) {
-	to, err := r.Connect(ctx, c)
+	conn, err := r.Connect(ctx, c)
 	if err != nil {
 		return false, err
 	}
-	return r.Records(to.Credentials).HasRestore(ctx, to.Endpoints, recordedAs(object), cluster.RestoreRequest(object))
+	return r.Records(conn.Credentials).HasRestore(ctx, conn.Endpoints, recordKeyspace(object), cluster.RestoreRequest(object))
 }
 
 // observeKeyspaceRecord looks for the record of a keyspace restore that is about to start. The restore
 // waits while the members do not respond.
 func (r *Reconciler) observeKeyspaceRecord(ctx context.Context, o *observation) error {
-	w, k := &o.world, o.world.Keyspace
-	if _, begun := w.Jobs[restore.Load]; begun || w.Finished || w.CarriedOut || k == nil || k.Awaits || !k.Usable {
+	w, k := &o.state, o.state.Keyspace
+	if _, begun := w.Jobs[restore.Load]; begun || w.Finished || w.AlreadyApplied || k == nil || k.BootstrapsFromRestore || !k.Usable {
 		return nil
 	}
 	c := &v1alpha1.MetaStoreCluster{}
 	err := r.Live.Get(ctx, cluster.KeyOf(o.keyspace), c)
 	if err == nil {
-		w.CarriedOut, err = r.isRecorded(ctx, c, o.restore)
+		w.AlreadyApplied, err = r.isRecorded(ctx, c, o.restore)
 	}
 	if err != nil {
 		k.Usable, k.Message = false, "cannot determine whether this restore was already applied: "+err.Error()
@@ -66,7 +66,7 @@ func (r *Reconciler) observeKeyspaceRecord(ctx context.Context, o *observation) 
 
 // ensureRecord records a finished restore, and schedules the next check. This also covers restores that
 // finished under an older operator, which wrote no records.
-func (r *Reconciler) keepRecord(ctx context.Context, object *v1alpha1.MetaStoreRestore) (ctrl.Result, error) {
+func (r *Reconciler) ensureRecord(ctx context.Context, object *v1alpha1.MetaStoreRestore) (ctrl.Result, error) {
 	if !hasRecord(object) {
 		return ctrl.Result{}, nil
 	}
@@ -80,13 +80,13 @@ func (r *Reconciler) keepRecord(ctx context.Context, object *v1alpha1.MetaStoreR
 	case c == nil, c.Spec.Hibernated:
 		return ctrl.Result{RequeueAfter: recordInterval}, nil
 	case !meta.IsStatusConditionTrue(c.Status.Conditions, v1alpha1.ConditionAvailable):
-		return ctrl.Result{RequeueAfter: r.Pace.Steady}, nil
+		return ctrl.Result{RequeueAfter: r.Requeue.Idle}, nil
 	}
-	claims, err := r.claimsOf(ctx, client.ObjectKeyFromObject(c))
+	pvcs, err := r.memberPVCs(ctx, client.ObjectKeyFromObject(c))
 	if err != nil {
 		return ctrl.Result{}, err
 	}
-	if !isListed(object, claims) {
+	if !isListedOnPVCs(object, pvcs) {
 		return ctrl.Result{RequeueAfter: recordInterval}, nil
 	}
 	if err := r.writeRecord(ctx, c, object); err != nil {
@@ -113,7 +113,7 @@ func (r *Reconciler) writeRecord(ctx context.Context, c *v1alpha1.MetaStoreClust
 	if err != nil {
 		return fmt.Errorf("connect to MetaStoreCluster %s: %w", c.Name, err)
 	}
-	return r.Records(conn.Credentials).RecordRestore(ctx, conn.Endpoints, recordedAs(object), cluster.RestoreRequest(object))
+	return r.Records(conn.Credentials).RecordRestore(ctx, conn.Endpoints, recordKeyspace(object), cluster.RestoreRequest(object))
 }
 
 // hasRecord reports whether restores of this mode are recorded.
@@ -140,9 +140,9 @@ func (r *Reconciler) restoredCluster(ctx context.Context, object *v1alpha1.MetaS
 }
 
 // isListedOnPVCs reports whether a cluster's PVCs list a restore as applied.
-func isListed(r *v1alpha1.MetaStoreRestore, claims []*corev1.PersistentVolumeClaim) bool {
+func isListedOnPVCs(r *v1alpha1.MetaStoreRestore, pvcs []*corev1.PersistentVolumeClaim) bool {
 	if r.Spec.Mode == v1alpha1.RestoreKeyspace {
-		return cluster.KeyspaceRestored(r, claims)
+		return cluster.KeyspaceRestored(r, pvcs)
 	}
-	return slices.Contains(cluster.Requests(claims...), cluster.RestoreRequest(r))
+	return slices.Contains(cluster.CompletedRequests(pvcs...), cluster.RestoreRequest(r))
 }

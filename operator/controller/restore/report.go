@@ -18,31 +18,31 @@ import (
 )
 
 // updateStatus writes the status if it has changed. The status of a finished restore never changes.
-func (r *Reconciler) report(ctx context.Context, o *observation, d restore.Decision, actErr error) error {
-	if o.world.Finished || d.Step == "" {
+func (r *Reconciler) updateStatus(ctx context.Context, o *observation, d restore.Decision, actErr error) error {
+	if o.state.Finished || d.Step == "" {
 		return nil
 	}
-	if kube.IsOutdated(actErr) || apierrors.IsAlreadyExists(actErr) {
+	if kube.IsStale(actErr) || apierrors.IsAlreadyExists(actErr) {
 		actErr = nil // the next reconcile retries
 	}
 	updated := o.restore.DeepCopy()
 	s := &updated.Status
-	now := metav1.NewTime(o.world.Now.Truncate(1e9))
+	now := metav1.NewTime(o.state.Now.Truncate(1e9))
 	s.ObservedGeneration = o.restore.Generation
 	if s.StartedAt == nil {
 		s.StartedAt = &now
 	}
-	s.Steps = stepsWith(s.Steps, d.Step, now)
+	s.Steps = advanceSteps(s.Steps, d.Step, now)
 	if o.manifest != nil {
 		s.Manifest = o.manifest
 	}
-	s.RestoredUntil = o.moment
-	for _, filled := range []restore.Task{restore.Fill, restore.Load} {
-		if job := o.world.Jobs[filled]; job.Revision > 0 {
+	s.RestoredUntil = o.recoveryPoint
+	for _, filled := range []restore.Task{restore.RestoreVolume, restore.Load} {
+		if job := o.state.Jobs[filled]; job.Revision > 0 {
 			s.Revision = job.Revision
 		}
 	}
-	if d.Outcome != restore.Open {
+	if d.Outcome != restore.InProgress {
 		s.CompletedAt = &now
 		s.Steps[len(s.Steps)-1].CompletedAt = &now
 	}
@@ -58,7 +58,7 @@ func (r *Reconciler) report(ctx context.Context, o *observation, d restore.Decis
 }
 
 // advanceSteps appends the named step and completes the previous one, unless the step is already listed.
-func stepsWith(steps []v1alpha1.RestoreStep, name v1alpha1.RestoreStepName, now metav1.Time) []v1alpha1.RestoreStep {
+func advanceSteps(steps []v1alpha1.RestoreStep, name v1alpha1.RestoreStepName, now metav1.Time) []v1alpha1.RestoreStep {
 	for i := range steps {
 		if steps[i].Name == name {
 			return steps
@@ -73,22 +73,22 @@ func stepsWith(steps []v1alpha1.RestoreStep, name v1alpha1.RestoreStepName, now 
 // setConditions follows the kstatus conventions: Reconciling and Stalled are present only while true.
 func (o *observation) setConditions(s *v1alpha1.MetaStoreRestoreStatus, d restore.Decision, actErr error) {
 	set := func(conditionType string, c metav1.Condition) {
-		kube.SetCondition(&s.Conditions, o.restore, o.world.Now, conditionType, c)
+		kube.SetCondition(&s.Conditions, o.restore, o.state.Now, conditionType, c)
 	}
 	reason, message := d.Reason, d.Message
 	if actErr != nil {
 		reason, message = "ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
 	}
-	stalled := d.Outcome == restore.Failed || d.Overdue(o.world.Now) || apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)
+	stalled := d.Outcome == restore.Failed || d.Overdue(o.state.Now) || apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)
 	ready := kube.False(reason, message)
 	if d.Outcome == restore.Complete {
 		ready = kube.True(reason, message)
 	}
 	set(v1alpha1.ConditionReady, ready)
-	if d.Outcome != restore.Open {
+	if d.Outcome != restore.InProgress {
 		set(string(d.Outcome), kube.True(reason, message))
 	}
-	if d.Outcome == restore.Open && !stalled {
+	if d.Outcome == restore.InProgress && !stalled {
 		set(v1alpha1.ConditionReconciling, kube.True(reason, message))
 	} else { // kstatus treats an object with both conditions as in progress
 		meta.RemoveStatusCondition(&s.Conditions, v1alpha1.ConditionReconciling)
@@ -103,10 +103,10 @@ func (o *observation) setConditions(s *v1alpha1.MetaStoreRestoreStatus, d restor
 // notify emits an event when a restore completes, and a Warning event when it becomes stalled.
 func (r *Reconciler) notify(o *observation, updated *v1alpha1.MetaStoreRestore) {
 	ready := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionReady)
-	was, is := meta.FindStatusCondition(o.restore.Status.Conditions, v1alpha1.ConditionStalled), meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionStalled)
+	before, after := meta.FindStatusCondition(o.restore.Status.Conditions, v1alpha1.ConditionStalled), meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionStalled)
 	switch {
-	case is != nil && (was == nil || was.Reason != is.Reason):
-		r.Events.Eventf(o.restore, nil, corev1.EventTypeWarning, is.Reason, "Stalled", "%s", is.Message)
+	case after != nil && (before == nil || before.Reason != after.Reason):
+		r.Events.Eventf(o.restore, nil, corev1.EventTypeWarning, after.Reason, "Stalled", "%s", after.Message)
 	case ready.Status == metav1.ConditionTrue:
 		r.Events.Eventf(o.restore, nil, corev1.EventTypeNormal, ready.Reason, "Complete", "%s", ready.Message)
 	}

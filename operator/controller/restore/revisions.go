@@ -16,16 +16,16 @@ import (
 // MetaStoreKeyspaces remember revisions that the members have lost. It also checks for a record of this
 // restore, because the raised bump would let a repetition pass the revision check.
 func (r *Reconciler) observeKeyspaceRevisions(ctx context.Context, o *observation) error {
-	w := &o.world
-	if w.Mode != v1alpha1.RestoreInPlace || w.Finished || w.Mark != nil || !w.Jobs[restore.Verify].Done || o.cluster == nil || o.cluster.Spec.Keyspaces == nil {
+	w := &o.state
+	if w.Mode != v1alpha1.RestoreInPlace || w.Finished || w.Marker != nil || !w.Jobs[restore.Verify].Done || o.cluster == nil || o.cluster.Spec.Keyspaces == nil {
 		return nil
 	}
 	highest, err := r.HighestKeyspaceRevision(ctx, o.cluster)
-	if err == nil && !w.CarriedOut {
-		w.CarriedOut, err = r.isRecorded(ctx, o.cluster, o.restore)
+	if err == nil && !w.AlreadyApplied {
+		w.AlreadyApplied, err = r.isRecorded(ctx, o.cluster, o.restore)
 	}
 	if err != nil {
-		w.Cluster.KeyspacesUnknown = err.Error()
+		w.Cluster.KeyspaceRevisionError = err.Error()
 	}
 	list := &v1alpha1.MetaStoreKeyspaceList{}
 	if err := r.Client.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {

@@ -27,11 +27,11 @@ func (r *Reconciler) observeSource(ctx context.Context, o *observation) error {
 	o.source.Encryption, o.source.Keyspace, o.source.Until = s.Encryption, s.SourceKeyspace, s.Until
 	switch from := s.Source; {
 	case from.BackupRef != nil:
-		if err := r.sourceOfBackup(ctx, o, from.BackupRef.Name); err != nil || o.world.Missing != nil {
+		if err := r.resolveBackupRef(ctx, o, from.BackupRef.Name); err != nil || o.state.MissingInput != nil {
 			return err
 		}
 	case from.ScheduleRef != nil:
-		if err := r.sourceOfSchedule(ctx, o, from.ScheduleRef.Name); err != nil || o.world.Missing != nil {
+		if err := r.resolveScheduleRef(ctx, o, from.ScheduleRef.Name); err != nil || o.state.MissingInput != nil {
 			return err
 		}
 	case from.Artifact != nil:
@@ -42,48 +42,48 @@ func (r *Reconciler) observeSource(ctx context.Context, o *observation) error {
 		o.source.Name = resources.Artifact(from.EtcdSnapshot.Destination, from.EtcdSnapshot.File)
 	}
 	if s.Mode == v1alpha1.RestoreInPlace && !ptr.Deref(s.AllowForeignCluster, false) && !o.source.EtcdSnapshot && o.cluster != nil {
-		o.source.ClusterID = cmp.Or(o.cluster.Status.ClusterID, o.recordedCluster())
+		o.source.ClusterID = cmp.Or(o.cluster.Status.ClusterID, o.recordedClusterID())
 	}
-	return r.missing(ctx, o)
+	return r.checkInputs(ctx, o)
 }
 
-func (r *Reconciler) sourceOfBackup(ctx context.Context, o *observation, name string) error {
+func (r *Reconciler) resolveBackupRef(ctx context.Context, o *observation, name string) error {
 	b, err := kube.Fetch(ctx, r.Live, o.restore, name, &v1alpha1.MetaStoreBackup{})
 	switch {
 	case err != nil:
 		return err
 	case b == nil:
-		o.world.Missing = &restore.Failure{Reason: "BackupMissing", Message: fmt.Sprintf("MetaStoreBackup %s does not exist", name)}
+		o.state.MissingInput = &restore.Failure{Reason: "BackupMissing", Message: fmt.Sprintf("MetaStoreBackup %s does not exist", name)}
 		return nil
 	}
 	if c := meta.FindStatusCondition(b.Status.Conditions, v1alpha1.ConditionFailed); c != nil && c.Status == "True" {
-		o.world.Missing = &restore.Failure{Reason: "BackupFailed", Message: fmt.Sprintf("MetaStoreBackup %s failed and has no artifact; "+
+		o.state.MissingInput = &restore.Failure{Reason: "BackupFailed", Message: fmt.Sprintf("MetaStoreBackup %s failed and has no artifact; "+
 			"restore from another backup", name)}
 		return nil
 	}
 	if !meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete) {
-		o.world.Missing = &restore.Failure{Reason: "BackupIncomplete", Message: fmt.Sprintf("Waiting for MetaStoreBackup %s to complete", name)}
+		o.state.MissingInput = &restore.Failure{Reason: "BackupIncomplete", Message: fmt.Sprintf("Waiting for MetaStoreBackup %s to complete", name)}
 		return nil
 	}
-	o.read(resources.BackupArtifact(b), &b.Spec)
+	o.setSource(resources.BackupArtifact(b), &b.Spec)
 	return nil
 }
 
-func (r *Reconciler) sourceOfSchedule(ctx context.Context, o *observation, name string) error {
+func (r *Reconciler) resolveScheduleRef(ctx context.Context, o *observation, name string) error {
 	s, err := kube.Fetch(ctx, r.Live, o.restore, name, &v1alpha1.MetaStoreBackupSchedule{})
 	switch {
 	case err != nil:
 		return err
 	case s == nil:
-		o.world.Missing = &restore.Failure{Reason: "ScheduleMissing", Message: fmt.Sprintf(
+		o.state.MissingInput = &restore.Failure{Reason: "ScheduleMissing", Message: fmt.Sprintf(
 			"MetaStoreBackupSchedule %s does not exist; to restore from the archive of a deleted schedule, use source.artifact", name)}
 	case s.Spec.Changes == nil:
-		o.world.Missing = &restore.Failure{Reason: "ChangesMissing", Message: fmt.Sprintf(
+		o.state.MissingInput = &restore.Failure{Reason: "ChangesMissing", Message: fmt.Sprintf(
 			"MetaStoreBackupSchedule %s has no spec.changes; restore one of its backups with source.backupRef", name)}
 	default:
-		o.read(resources.ChangesArtifact(s), &s.Spec.Template.Spec)
+		o.setSource(resources.ArchivePath(s), &s.Spec.Template.Spec)
 		o.source.Until = cmp.Or(o.source.Until, &v1alpha1.RestoreUntil{Time: v1alpha1.UntilLatest})
-		if c := s.Status.Changes; c != nil && c.Location == resources.ChangesLocation(s) && o.source.Until.Time == v1alpha1.UntilLatest {
+		if c := s.Status.Changes; c != nil && c.Location == resources.ArchiveLocation(s) && o.source.Until.Time == v1alpha1.UntilLatest {
 			o.archivedUntil = c.Until
 		}
 	}
@@ -107,7 +107,7 @@ func checkLatest(job *batchv1.Job, found *v1alpha1.Moment) *restore.Failure {
 }
 
 // setSource selects an artifact that was stored with the settings in spec as the source.
-func (o *observation) read(artifact string, spec *v1alpha1.MetaStoreBackupSpec) {
+func (o *observation) setSource(artifact string, spec *v1alpha1.MetaStoreBackupSpec) {
 	o.source.Destination, o.source.Name = spec.Destination, artifact
 	o.source.Encryption = cmp.Or(o.source.Encryption, spec.Encryption)
 	if o.restore.Spec.Mode == v1alpha1.RestoreKeyspace {
@@ -120,27 +120,27 @@ func (o *observation) read(artifact string, spec *v1alpha1.MetaStoreBackupSpec) 
 // together with a revision, so they get only the revision.
 func (o *observation) verifiedSource(image string) resources.Source {
 	s := o.source
-	if s.Until != nil && o.moment != nil && (s.Until.Revision == nil || o.world.Mark.PinnableImage == image) {
+	if s.Until != nil && o.recoveryPoint != nil && (s.Until.Revision == nil || o.state.Marker.PinnableImage == image) {
 		s.Until = s.Until.DeepCopy()
-		s.Until.Time = o.moment.Time.UTC().Format(time.RFC3339Nano)
+		s.Until.Time = o.recoveryPoint.Time.UTC().Format(time.RFC3339Nano)
 	}
 	return s
 }
 
 // checkInputs checks that the PVC and the Secrets that a Job needs exist. Otherwise its pod would stay
 // pending, with the cause visible only in the pod's events.
-func (r *Reconciler) missing(ctx context.Context, o *observation) error {
+func (r *Reconciler) checkInputs(ctx context.Context, o *observation) error {
 	if p := o.source.Destination.PVC; p != nil {
-		claim, err := kube.Fetch(ctx, r.Live, o.restore, p.ClaimName, &corev1.PersistentVolumeClaim{})
+		pvc, err := kube.Fetch(ctx, r.Live, o.restore, p.ClaimName, &corev1.PersistentVolumeClaim{})
 		if err != nil {
 			return err
 		}
-		if claim == nil {
-			o.world.Missing = &restore.Failure{Reason: "ClaimMissing", Message: fmt.Sprintf("PersistentVolumeClaim %s does not exist", p.ClaimName)}
+		if pvc == nil {
+			o.state.MissingInput = &restore.Failure{Reason: "ClaimMissing", Message: fmt.Sprintf("PersistentVolumeClaim %s does not exist", p.ClaimName)}
 			return nil
 		}
-		o.source.ReadOnly = !slices.ContainsFunc(claim.Spec.AccessModes, func(m corev1.PersistentVolumeAccessMode) bool { return m != corev1.ReadOnlyMany })
-		if err := r.checkSharedNode(ctx, o, claim); err != nil || o.world.Missing != nil {
+		o.source.ReadOnly = !slices.ContainsFunc(pvc.Spec.AccessModes, func(m corev1.PersistentVolumeAccessMode) bool { return m != corev1.ReadOnlyMany })
+		if err := r.checkSharedNode(ctx, o, pvc); err != nil || o.state.MissingInput != nil {
 			return err
 		}
 	}
@@ -158,12 +158,12 @@ func (r *Reconciler) missing(ctx context.Context, o *observation) error {
 	}
 	if e := o.source.Encryption; e != nil {
 		needs = append(needs, secretKeys{e.SecretRef.Name, []string{v1alpha1.EncryptionKeyIdentity}})
-		if o.world.BackupFirst {
+		if o.state.BackupFirst {
 			needs = append(needs, secretKeys{e.SecretRef.Name, []string{v1alpha1.EncryptionKeyRecipients}})
 		}
 	}
 	for _, need := range needs {
-		if err := r.missingKeys(ctx, o, need); err != nil || o.world.Missing != nil {
+		if err := r.checkSecretKeys(ctx, o, need); err != nil || o.state.MissingInput != nil {
 			return err
 		}
 	}
@@ -175,16 +175,16 @@ type secretKeys struct {
 	keys []string
 }
 
-func (r *Reconciler) missingKeys(ctx context.Context, o *observation, need secretKeys) error {
+func (r *Reconciler) checkSecretKeys(ctx context.Context, o *observation, need secretKeys) error {
 	s, err := kube.Fetch(ctx, r.Live, o.restore, need.name, &corev1.Secret{})
 	if err != nil {
 		return err
 	}
 	for _, key := range need.keys {
 		if s == nil || len(s.Data[key]) == 0 {
-			o.world.Missing = &restore.Failure{Reason: "SecretMissing", Message: fmt.Sprintf("Secret %s does not exist or has no key %s", need.name, key)}
+			o.state.MissingInput = &restore.Failure{Reason: "SecretMissing", Message: fmt.Sprintf("Secret %s does not exist or has no key %s", need.name, key)}
 			if key == v1alpha1.EncryptionKeyRecipients {
-				o.world.Missing.Message += "; these recipients are needed to encrypt spec.preRestoreBackup"
+				o.state.MissingInput.Message += "; these recipients are needed to encrypt spec.preRestoreBackup"
 			}
 			return nil
 		}

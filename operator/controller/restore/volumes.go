@@ -19,35 +19,37 @@ import (
 // the first member's volume, which may be local disks of different nodes. A namespace-scoped operator cannot
 // read PersistentVolumes and nodes, and skips the check.
 func (r *Reconciler) checkSharedNode(ctx context.Context, o *observation, source *corev1.PersistentVolumeClaim) error {
-	if o.claim == nil || o.world.Mark != nil || o.world.Finished {
+	if o.seedPVC == nil || o.state.Marker != nil || o.state.Finished {
 		return nil
 	}
-	from, err := kube.VolumeOf(ctx, r.Live, source)
+	from, err := kube.BoundVolume(ctx, r.Live, source)
 	if err != nil {
 		return err
 	}
-	to, err := kube.VolumeOf(ctx, r.Live, o.claim)
-	if err != nil || !local(from) || !local(to) {
+	to, err := kube.BoundVolume(ctx, r.Live, o.seedPVC)
+	if err != nil || !hasNodeAffinity(from) || !hasNodeAffinity(to) {
 		return err
 	}
-	nodes, known, err := kube.Nodes(ctx, r.Live, nodesFor(o.cluster))
+	nodes, known, err := kube.Nodes(ctx, r.Live, memberNodeSelector(o.cluster))
 	both := func(n metav1.PartialObjectMetadata) bool {
 		return volume.CheckNodeAffinity(from, n.Labels) == nil && volume.CheckNodeAffinity(to, n.Labels) == nil
 	}
 	if err != nil || !known || slices.ContainsFunc(nodes, both) {
 		return err
 	}
-	o.world.Missing = &restore.Failure{Reason: "VolumesApart", Message: fmt.Sprintf(
+	o.state.MissingInput = &restore.Failure{Reason: "VolumesApart", Message: fmt.Sprintf(
 		"No node can mount both the source PVC %s and the first member's PVC %s; copy the backup to a volume that the first "+
-			"member's node can mount, or to a bucket", source.Name, o.claim.Name)}
+			"member's node can mount, or to a bucket", source.Name, o.seedPVC.Name)}
 	return nil
 }
 
 // hasNodeAffinity reports whether only some nodes can mount a volume.
-func local(pv *corev1.PersistentVolume) bool { return pv != nil && pv.Spec.NodeAffinity != nil }
+func hasNodeAffinity(pv *corev1.PersistentVolume) bool {
+	return pv != nil && pv.Spec.NodeAffinity != nil
+}
 
 // memberNodeSelector selects the nodes on which a cluster's pods may run.
-func nodesFor(c *v1alpha1.MetaStoreCluster) labels.Selector {
+func memberNodeSelector(c *v1alpha1.MetaStoreCluster) labels.Selector {
 	if c == nil || c.Spec.PodTemplate == nil || c.Spec.PodTemplate.Spec == nil {
 		return labels.Everything()
 	}

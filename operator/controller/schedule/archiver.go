@@ -24,8 +24,8 @@ import (
 // archiver is the observed state of a schedule's archiver.
 type archiver struct {
 	// live is the existing Deployment, or nil. desired is nil while its inputs are missing.
-	live, wanted *appsv1.Deployment
-	world        backup.ChangesWorld
+	live, desired *appsv1.Deployment
+	state         backup.ArchiverState
 }
 
 // reconcileArchiver executes one step for the archiver, and returns what to write to the status. A failure is
@@ -33,74 +33,74 @@ type archiver struct {
 //
 // The controller does not watch Secrets, the cluster or the Deployment. It has to poll the archiver anyway,
 // and reads them on each poll.
-func (r *Reconciler) keepChanges(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule) changesReport {
+func (r *Reconciler) reconcileArchiver(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule) archiveReport {
 	if s.Spec.Changes == nil && s.Status.Changes == nil {
-		return changesReport{}
+		return archiveReport{}
 	}
 	a, err := r.observeArchiver(ctx, s)
-	var action backup.ChangesAction
-	var verdict backup.ChangesVerdict
+	var action backup.ArchiverAction
+	var health backup.ArchiveHealth
 	if err == nil {
-		action, verdict = backup.NextOfChanges(a.world)
-		err = r.actOnArchiver(ctx, s, a, action, verdict)
+		action, health = backup.NextForArchiver(a.state)
+		err = r.actOnArchiver(ctx, s, a, action, health)
 	}
-	if err != nil && !kube.IsOutdated(err) {
-		if a.world.Stale && action != backup.StopArchiver { // a stale archiver that cannot be updated has to stop
-			a.world.Hindrance = &backup.Hindrance{Reason: "ActionFailed", Message: err.Error()}
-			action, verdict = backup.NextOfChanges(a.world)
-			err = errors.Join(err, r.actOnArchiver(ctx, s, a, action, verdict))
+	if err != nil && !kube.IsStale(err) {
+		if a.state.Stale && action != backup.StopArchiver { // a stale archiver that cannot be updated has to stop
+			a.state.Blocker = &backup.Blocker{Reason: "ActionFailed", Message: err.Error()}
+			action, health = backup.NextForArchiver(a.state)
+			err = errors.Join(err, r.actOnArchiver(ctx, s, a, action, health))
 		}
-		verdict = backup.ChangesVerdict{State: backup.ChangesHindered, Reason: "ActionFailed", Message: err.Error()}
+		health = backup.ArchiveHealth{State: backup.ArchiveDegraded, Reason: "ActionFailed", Message: err.Error()}
 	}
-	report := newChangesReport(s, verdict, a.world.Progress)
-	report.again = r.pauseAfter(action, verdict, a.world.Reported)
+	report := newArchiveReport(s, health, a.state.Progress)
+	report.requeueAfter = r.archiverPollInterval(action, health, a.state.InStatus)
 	return report
 }
 
 // archiverPollInterval returns the time until the archiver is polled again, or 0 if there is no archiver.
-func (r *Reconciler) pauseAfter(action backup.ChangesAction, v backup.ChangesVerdict, reported bool) time.Duration {
+func (r *Reconciler) archiverPollInterval(action backup.ArchiverAction, v backup.ArchiveHealth, reported bool) time.Duration {
 	switch {
-	case v.State == backup.ChangesOff:
+	case v.State == backup.ArchiveOff:
 		return 0
-	case v.State == backup.ChangesHindered:
-		return r.Pace.Steady
+	case v.State == backup.ArchiveDegraded:
+		return r.Requeue.Idle
 	case action != "" || !reported:
-		return r.Pace.Step
-	case v.State == backup.ChangesStarting:
-		return r.Pace.Busy
+		return r.Requeue.AfterStep
+	case v.State == backup.ArchiveStarting:
+		return r.Requeue.Waiting
 	}
-	return r.Pace.Steady
+	return r.Requeue.Idle
 }
 
 func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule) (*archiver, error) {
-	a := &archiver{world: backup.ChangesWorld{Wanted: s.Spec.Changes != nil, Suspended: s.Spec.Suspend, Reported: s.Status.Changes != nil}}
-	w := &a.world
+	a := &archiver{state: backup.ArchiverState{Enabled: s.Spec.Changes != nil, Suspended: s.Spec.Suspend, InStatus: s.Status.Changes != nil}}
+	w := &a.state
 	d, err := kube.Fetch(ctx, r.Live, s, resources.ArchiverName(s.Name), &appsv1.Deployment{})
 	if err != nil {
 		return a, err
 	}
 	if w.Exists = d != nil && belongsTo(d, s); w.Exists {
-		a.live, w.Ending = d, d.DeletionTimestamp != nil
+		a.live, w.Terminating = d, d.DeletionTimestamp != nil
 	}
-	if !w.Wanted || w.Suspended {
+	if !w.Enabled || w.Suspended {
 		return a, nil
 	}
 	w.Stale = w.Exists && !resources.Archiver{Schedule: s}.SameOutput(d) // known even if the inputs cannot be read
 	if err := r.observeInputs(ctx, s, a); err != nil {
 		return a, err
 	}
-	if d != nil && !w.Exists && w.Hindrance == nil {
-		w.Hindrance = &backup.Hindrance{Reason: "NameTaken", Message: fmt.Sprintf(
+	if d != nil && !w.Exists && w.Blocker == nil {
+		w.Blocker = &backup.Blocker{Reason: "NameTaken", Message: fmt.Sprintf(
 			"Deployment %s belongs to another owner; delete it, or rename the schedule", d.Name)}
 	}
-	if a.wanted != nil {
-		var contest string
-		if w.Differs, contest = r.contests.Differs(client.ObjectKeyFromObject(s), a.wanted.Name, a.wanted, a.live, r.Now()); contest != "" {
-			w.Hindrance = &backup.Hindrance{Reason: "Contested", Message: contest}
+	if a.desired != nil {
+		var conflict string
+		if w.NeedsApply, conflict = r.applyBackoff.NeedsApply(client.ObjectKeyFromObject(s), a.desired.Name, a.desired, a.live, r.Now()); conflict != "" {
+			w.Blocker = &backup.Blocker{Reason: "Contested", Message: conflict}
 		}
 	}
 	if w.Exists && d.Spec.Paused && d.Status.UpdatedReplicas < d.Status.Replicas { // the pod still runs a previous template
-		w.Stale, w.Hindrance = true, &backup.Hindrance{Reason: "RolloutPaused", Message: fmt.Sprintf("The rollout of Deployment %s is paused", d.Name)}
+		w.Stale, w.Blocker = true, &backup.Blocker{Reason: "RolloutPaused", Message: fmt.Sprintf("The rollout of Deployment %s is paused", d.Name)}
 	}
 	if w.Exists {
 		err = r.observeProgress(ctx, s, a)
@@ -120,8 +120,8 @@ func belongsTo(d *appsv1.Deployment, s *v1alpha1.MetaStoreBackupSchedule) bool {
 
 // observeInputs resolves everything that the archiver needs, and builds the desired Deployment.
 func (r *Reconciler) observeInputs(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *archiver) (err error) {
-	w, spec := &a.world, &s.Spec.Template.Spec
-	search := inputs.Search{Cached: r.Client, Live: r.Live, Owner: s, Spec: spec, Path: "spec.template.spec", Lasting: true}
+	w, spec := &a.state, &s.Spec.Template.Spec
+	search := inputs.Query{Cached: r.Client, Live: r.Live, Owner: s, Spec: spec, Path: "spec.template.spec", LongRunning: true}
 	if spec.KeyspaceRef == nil {
 		if search.Cluster, err = kube.Fetch(ctx, r.Client, s, spec.ClusterRef.Name, &v1alpha1.MetaStoreCluster{}); err != nil {
 			return err
@@ -131,23 +131,23 @@ func (r *Reconciler) observeInputs(ctx context.Context, s *v1alpha1.MetaStoreBac
 	if err != nil {
 		return err
 	}
-	w.Hindrance, w.ClaimMissing = found.Hindrance, found.ClaimMissing
+	w.Blocker, w.PVCMissing = found.Blocker, found.PVCMissing
 	w.Stale = w.Exists && !resources.Archiver{Schedule: s, RecipientsHash: found.RecipientsHash}.SameOutput(a.live)
-	w.Useless = w.Hindrance != nil && slices.Contains(useless, w.Hindrance.Reason)
-	if claim := found.Claim; claim != nil && slices.Contains(claim.Spec.AccessModes, corev1.ReadWriteOncePod) {
-		w.Useless, w.Hindrance = true, &backup.Hindrance{Reason: "ClaimExclusive", Message: fmt.Sprintf(
-			"PersistentVolumeClaim %s is ReadWriteOncePod, so backups and restores could not share it with the archiver pod; use another PVC", claim.Name)}
+	w.MustStop = w.Blocker != nil && slices.Contains(stopReasons, w.Blocker.Reason)
+	if pvc := found.PVC; pvc != nil && slices.Contains(pvc.Spec.AccessModes, corev1.ReadWriteOncePod) {
+		w.MustStop, w.Blocker = true, &backup.Blocker{Reason: "ClaimExclusive", Message: fmt.Sprintf(
+			"PersistentVolumeClaim %s is ReadWriteOncePod, so backups and restores could not share it with the archiver pod; use another PVC", pvc.Name)}
 	}
-	w.Asleep = r.sleeps(ctx, s, search.Cluster, found)
-	if of := clusterOf(s, found.Keyspace); of.Namespace == s.Namespace && resources.OnOneNode(found.Claim) {
-		if w.Filling, err = r.filling(ctx, of); err != nil {
+	w.Hibernated = r.isHibernated(ctx, s, search.Cluster, found)
+	if clusterKey := sourceCluster(s, found.Keyspace); clusterKey.Namespace == s.Namespace && resources.IsSingleNodePVC(found.PVC) {
+		if w.RestoreInProgress, err = r.volumeRestoreInProgress(ctx, clusterKey); err != nil {
 			return err
 		}
 	}
-	if w.Hindrance == nil {
-		a.wanted = kube.Stamp(resources.Archiver{
-			Schedule: s, Cluster: search.Cluster, Image: resources.BackupImage(search.Cluster, r.ServerImage), Users: r.Users,
-			Architectures: resources.ArchitecturesBeside(search.Cluster, r.Architectures), Members: found.Members, Claim: found.Claim, Version: found.Version,
+	if w.Blocker == nil {
+		a.desired = kube.WithAppliedHash(resources.Archiver{
+			Schedule: s, Cluster: search.Cluster, Image: resources.BackupImage(search.Cluster, r.ServerImage), UIDPolicy: r.UIDPolicy,
+			Architectures: resources.JobArchitectures(search.Cluster, r.Architectures), Members: found.Members, PVC: found.PVC, SecretsHash: found.SecretsHash,
 			RecipientsHash: found.RecipientsHash,
 		}.Deployment())
 	}
@@ -156,11 +156,11 @@ func (r *Reconciler) observeInputs(ctx context.Context, s *v1alpha1.MetaStoreBac
 
 // stopReasons are the blockers that also stop a running archiver. Its pod would otherwise block the deletion
 // of a PVC forever.
-var useless = []string{"ClusterMissing", "KeyspaceMissing", "ClaimDeleting"}
+var stopReasons = []string{"ClusterMissing", "KeyspaceMissing", "ClaimDeleting"}
 
 // sourceCluster returns the key of the cluster whose changes a schedule archives. k is nil unless the
 // schedule backs up a keyspace.
-func clusterOf(s *v1alpha1.MetaStoreBackupSchedule, k *v1alpha1.MetaStoreKeyspace) client.ObjectKey {
+func sourceCluster(s *v1alpha1.MetaStoreBackupSchedule, k *v1alpha1.MetaStoreKeyspace) client.ObjectKey {
 	if k == nil {
 		return client.ObjectKey{Namespace: s.Namespace, Name: s.Spec.Template.Spec.ClusterRef.Name}
 	}
@@ -169,10 +169,10 @@ func clusterOf(s *v1alpha1.MetaStoreBackupSchedule, k *v1alpha1.MetaStoreKeyspac
 
 // isHibernated reports whether the source cluster is hibernated. For a keyspace, the cluster is checked only
 // if the keyspace is not ready. A cluster that cannot be read counts as not hibernated.
-func (r *Reconciler) sleeps(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, c *v1alpha1.MetaStoreCluster, found inputs.Found) bool {
-	if k := found.Keyspace; k != nil && found.Hindrance != nil {
+func (r *Reconciler) isHibernated(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, c *v1alpha1.MetaStoreCluster, found inputs.Result) bool {
+	if k := found.Keyspace; k != nil && found.Blocker != nil {
 		c = &v1alpha1.MetaStoreCluster{}
-		if r.Client.Get(ctx, clusterOf(s, k), c) != nil {
+		if r.Client.Get(ctx, sourceCluster(s, k), c) != nil {
 			return false
 		}
 	}
@@ -181,7 +181,7 @@ func (r *Reconciler) sleeps(ctx context.Context, s *v1alpha1.MetaStoreBackupSche
 
 // volumeRestoreInProgress returns the name of an in-place restore that is writing the volume of the cluster's
 // first member, or "" if there is none.
-func (r *Reconciler) filling(ctx context.Context, c client.ObjectKey) (string, error) {
+func (r *Reconciler) volumeRestoreInProgress(ctx context.Context, c client.ObjectKey) (string, error) {
 	list := &v1alpha1.MetaStoreRestoreList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(c.Namespace)); err != nil {
 		return "", fmt.Errorf("list restores: %w", err)
@@ -197,19 +197,19 @@ func (r *Reconciler) filling(ctx context.Context, c client.ObjectKey) (string, e
 	return "", nil
 }
 
-func (r *Reconciler) actOnArchiver(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *archiver, action backup.ChangesAction, v backup.ChangesVerdict) (err error) {
+func (r *Reconciler) actOnArchiver(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *archiver, action backup.ArchiverAction, v backup.ArchiveHealth) (err error) {
 	message := v.Message
 	switch action {
 	case "":
 		return nil
-	case backup.MakeClaim:
-		claim := resources.DestinationClaim(s.Namespace, s.Spec.Template.Spec.Destination.PVC)
+	case backup.CreateArchivePVC:
+		pvc := resources.DestinationPVC(s.Namespace, s.Spec.Template.Spec.Destination.PVC)
 		message = "Creating the destination PVC"
-		err = client.IgnoreAlreadyExists(r.Client.Create(ctx, claim, client.FieldOwner(resources.FieldManager)))
+		err = client.IgnoreAlreadyExists(r.Client.Create(ctx, pvc, client.FieldOwner(resources.FieldManager)))
 	case backup.ApplyArchiver:
-		message = "Archiving changes to " + resources.ChangesLocation(s)
-		if err = kube.Apply(ctx, r.Client, r.Live, a.wanted, ""); err == nil {
-			r.contests.Applied(client.ObjectKeyFromObject(s), a.wanted.Name, a.wanted, r.Now())
+		message = "Archiving changes to " + resources.ArchiveLocation(s)
+		if err = kube.Apply(ctx, r.Client, r.Live, a.desired, ""); err == nil {
+			r.applyBackoff.RecordApply(client.ObjectKeyFromObject(s), a.desired.Name, a.desired, r.Now())
 		}
 	case backup.StopArchiver:
 		err = kube.DeleteObserved(ctx, r.Client, a.live, client.PropagationPolicy(metav1.DeletePropagationBackground))

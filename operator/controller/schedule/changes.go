@@ -18,69 +18,69 @@ import (
 
 // archiveReport is the result of reconciling the archiver. The zero value means that the schedule has no
 // change archive.
-type changesReport struct {
-	status  *v1alpha1.ChangesStatus
-	verdict backup.ChangesVerdict
+type archiveReport struct {
+	status *v1alpha1.ChangesStatus
+	health backup.ArchiveHealth
 	// requeueAfter is the time until the next poll, or 0 if none is needed.
-	again time.Duration
+	requeueAfter time.Duration
 }
 
 // newArchiveReport builds the report. progress is nil if the archiver has not responded. The status then
 // keeps its previous values, unless the archive's location has changed.
-func newChangesReport(s *v1alpha1.MetaStoreBackupSchedule, v backup.ChangesVerdict, progress *backup.Progress) changesReport {
-	if v.State == backup.ChangesOff {
-		return changesReport{}
+func newArchiveReport(s *v1alpha1.MetaStoreBackupSchedule, v backup.ArchiveHealth, progress *backup.ArchiverProgress) archiveReport {
+	if v.State == backup.ArchiveOff {
+		return archiveReport{}
 	}
-	status := v1alpha1.ChangesStatus{Artifact: resources.ChangesArtifact(s), Location: resources.ChangesLocation(s)}
+	status := v1alpha1.ChangesStatus{Artifact: resources.ArchivePath(s), Location: resources.ArchiveLocation(s)}
 	if old := s.Status.Changes; old != nil && (old.Location == status.Location || s.Spec.Changes == nil) {
 		status = *old.DeepCopy()
 	}
 	if progress != nil {
-		status = progress.Into(status, v.State)
+		status = progress.ApplyTo(status, v.State)
 	}
-	return changesReport{status: &status, verdict: v}
+	return archiveReport{status: &status, health: v}
 }
 
-// writeTo sets status.changes and the ChangesCurrent condition.
-func (c changesReport) writeTo(s *v1alpha1.MetaStoreBackupSchedule, now time.Time) {
+// writeTo sets status.changes and the ArchiveCurrent condition.
+func (c archiveReport) writeTo(s *v1alpha1.MetaStoreBackupSchedule, now time.Time) {
 	s.Status.Changes = c.status.DeepCopy()
-	condition := kube.False(c.verdict.Reason, c.verdict.Message)
-	switch c.verdict.State {
-	case backup.ChangesOff:
+	condition := kube.False(c.health.Reason, c.health.Message)
+	switch c.health.State {
+	case backup.ArchiveOff:
 		meta.RemoveStatusCondition(&s.Status.Conditions, v1alpha1.ConditionChangesCurrent)
 		return
-	case backup.ChangesCurrent:
-		condition = kube.True(c.verdict.Reason, c.verdict.Message)
+	case backup.ArchiveCurrent:
+		condition = kube.True(c.health.Reason, c.health.Message)
 	}
 	kube.SetCondition(&s.Status.Conditions, s, now, v1alpha1.ConditionChangesCurrent, condition)
 }
 
 // emitArchiveEvents emits an event if archiving has become degraded, if the archive has a new gap, or if an
 // archive is no longer in use.
-func (r *Reconciler) notifyOfChanges(s, updated *v1alpha1.MetaStoreBackupSchedule, v backup.ChangesVerdict) {
+func (r *Reconciler) emitArchiveEvents(s, updated *v1alpha1.MetaStoreBackupSchedule, v backup.ArchiveHealth) {
 	condition := meta.FindStatusCondition(s.Status.Conditions, v1alpha1.ConditionChangesCurrent)
-	if v.State == backup.ChangesHindered && (condition == nil || condition.Reason != v.Reason) {
+	if v.State == backup.ArchiveDegraded && (condition == nil || condition.Reason != v.Reason) {
 		r.Events.Eventf(s, nil, corev1.EventTypeWarning, v.Reason, v1alpha1.ConditionChangesCurrent, "%s", v.Message)
 	}
-	was, is := s.Status.Changes, updated.Status.Changes
-	if is != nil && is.LastGap != nil && (was == nil || !is.LastGap.Equal(was.LastGap)) {
+	before, after := s.Status.Changes, updated.Status.Changes
+	if after != nil && after.LastGap != nil && (before == nil || !after.LastGap.Equal(before.LastGap)) {
 		r.Events.Eventf(s, nil, corev1.EventTypeWarning, "ChangesGap", v1alpha1.ConditionChangesCurrent,
-			"The change archive has a gap before %s, and points in the gap cannot be restored; taking an immediate backup", is.LastGap.UTC().Format(time.RFC3339))
+			"The change archive has a gap before %s, and points in the gap cannot be restored; taking an immediate backup", after.LastGap.UTC().Format(time.RFC3339))
 	}
-	if was != nil && (is == nil || is.Location != was.Location) {
-		r.noteArchiveLeft(s)
+	if before != nil && (after == nil || after.Location != before.Location) {
+		r.emitArchiveLeft(s)
 	}
 }
 
 // onScheduleDeleted emits an event with the location of a deleted schedule's archive. A finalizer would
 // guarantee the event, but then schedules could not be deleted while the operator is down.
-func (r *Reconciler) noteDeletion(_ context.Context, e event.DeleteEvent, _ workqueue.TypedRateLimitingInterface[reconcile.Request]) {
+func (r *Reconciler) onScheduleDeleted(_ context.Context, e event.DeleteEvent, _ workqueue.TypedRateLimitingInterface[reconcile.Request]) {
 	if s, ok := e.Object.(*v1alpha1.MetaStoreBackupSchedule); ok && s.Status.Changes != nil {
-		r.noteArchiveLeft(s)
+		r.emitArchiveLeft(s)
 	}
 }
 
-func (r *Reconciler) noteArchiveLeft(s *v1alpha1.MetaStoreBackupSchedule) {
+func (r *Reconciler) emitArchiveLeft(s *v1alpha1.MetaStoreBackupSchedule) {
 	r.Events.Eventf(s, nil, corev1.EventTypeNormal, "ArchiveLeft", string(backup.StopArchiver),
 		"The change archive remains in %s; restore from it with source.artifact, or delete it with metastore backup delete", s.Status.Changes.Location)
 }

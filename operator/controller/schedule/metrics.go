@@ -14,34 +14,34 @@ import (
 // Change archive metrics, labeled by namespace and schedule. They are derived from the schedule's status, so
 // they survive operator restarts.
 var (
-	changesFrom = timestamps("metastore_operator_changes_from_timestamp_seconds",
+	windowStartGauge = newTimestampGauge("metastore_operator_changes_from_timestamp_seconds",
 		"Start of the recovery window, as a Unix timestamp. Absent if there is none.")
-	changesUntil = timestamps("metastore_operator_changes_until_timestamp_seconds",
+	windowEndGauge = newTimestampGauge("metastore_operator_changes_until_timestamp_seconds",
 		"End of the recovery window, as a Unix timestamp, updated about once a minute. Absent if there is none.")
-	changesBehind = timestamps("metastore_operator_changes_behind_since_timestamp_seconds",
+	laggingSinceGauge = newTimestampGauge("metastore_operator_changes_behind_since_timestamp_seconds",
 		"Unix timestamp since which the change archive has been lagging. Absent while it is current or paused.")
-	lastGap = timestamps("metastore_operator_changes_last_gap_timestamp_seconds",
+	lastGapGauge = newTimestampGauge("metastore_operator_changes_last_gap_timestamp_seconds",
 		"Unix timestamp at which the last gap in the change archive was detected. Absent if there was none.")
 )
 
-func timestamps(name, help string) *prometheus.GaugeVec {
+func newTimestampGauge(name, help string) *prometheus.GaugeVec {
 	g := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, []string{"namespace", "schedule"})
 	metrics.Registry.MustRegister(g)
 	return g
 }
 
 // setMetrics updates the metrics from a schedule's status.
-func setMetrics(s *v1alpha1.MetaStoreBackupSchedule, v backup.ChangesVerdict) {
+func setMetrics(s *v1alpha1.MetaStoreBackupSchedule, v backup.ArchiveHealth) {
 	status := s.Status.Changes
 	if status == nil {
-		forgetMetrics(types.NamespacedName{Namespace: s.Namespace, Name: s.Name})
+		deleteMetrics(types.NamespacedName{Namespace: s.Namespace, Name: s.Name})
 		return
 	}
 	var behindSince *metav1.Time
-	if v.State == backup.ChangesWaiting || v.State == backup.ChangesStarting || v.State == backup.ChangesHindered {
+	if v.State == backup.ArchiveWaiting || v.State == backup.ArchiveStarting || v.State == backup.ArchiveDegraded {
 		behindSince = &meta.FindStatusCondition(s.Status.Conditions, v1alpha1.ConditionChangesCurrent).LastTransitionTime
 	}
-	for g, at := range map[*prometheus.GaugeVec]*metav1.Time{changesFrom: status.From, changesUntil: status.Until, changesBehind: behindSince, lastGap: status.LastGap} {
+	for g, at := range map[*prometheus.GaugeVec]*metav1.Time{windowStartGauge: status.From, windowEndGauge: status.Until, laggingSinceGauge: behindSince, lastGapGauge: status.LastGap} {
 		if at == nil {
 			g.DeleteLabelValues(s.Namespace, s.Name)
 		} else {
@@ -51,8 +51,8 @@ func setMetrics(s *v1alpha1.MetaStoreBackupSchedule, v backup.ChangesVerdict) {
 }
 
 // deleteMetrics deletes the time series of a schedule.
-func forgetMetrics(s types.NamespacedName) {
-	for _, g := range []*prometheus.GaugeVec{changesFrom, changesUntil, changesBehind, lastGap} {
+func deleteMetrics(s types.NamespacedName) {
+	for _, g := range []*prometheus.GaugeVec{windowStartGauge, windowEndGauge, laggingSinceGauge, lastGapGauge} {
 		g.DeleteLabelValues(s.Namespace, s.Name)
 	}
 }

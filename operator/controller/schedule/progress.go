@@ -21,44 +21,44 @@ import (
 
 const (
 	// statusTimeout is how long an archiver may take to respond.
-	answerTimeout = 2 * time.Second
+	statusTimeout = 2 * time.Second
 	// maxStatusBytes limits the size of an archiver's response.
-	maxAnswerBytes = 64 << 10
+	maxStatusBytes = 64 << 10
 )
 
 // archiverClient is the HTTP client for all archivers. It uses no proxy and follows no redirects, so that it
 // reaches only the given pod.
-var archivers = &http.Client{
-	Timeout:       answerTimeout,
+var archiverClient = &http.Client{
+	Timeout:       statusTimeout,
 	Transport:     &http.Transport{DisableKeepAlives: true},
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }
 
 // observeProgress queries the archiver's progress, or determines why the archiver cannot respond.
 func (r *Reconciler) observeProgress(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *archiver) error {
-	w := &a.world
+	w := &a.state
 	pod, err := r.archiverPod(ctx, s)
 	if pod == nil {
-		w.Trouble = refusedPod(a.live)
+		w.PodProblem = podRejection(a.live)
 		return err
 	}
-	if reason, message := kube.PodTrouble(pod); reason != "" {
-		w.Trouble = &backup.Hindrance{Reason: reason, Message: message}
+	if reason, message := kube.PodProblem(pod); reason != "" {
+		w.PodProblem = &backup.Blocker{Reason: reason, Message: message}
 		return nil
 	}
 	if pod.Status.Phase != corev1.PodRunning || pod.Status.PodIP == "" {
 		return nil
 	}
-	ask := r.AskArchiver
-	if ask == nil {
-		ask = askArchiver
+	query := r.QueryArchiver
+	if query == nil {
+		query = queryArchiver
 	}
-	p, err := ask(ctx, net.JoinHostPort(pod.Status.PodIP, strconv.Itoa(resources.ArchiverPort)))
+	p, err := query(ctx, net.JoinHostPort(pod.Status.PodIP, strconv.Itoa(resources.ArchiverPort)))
 	switch ready := kube.PodCondition(pod, corev1.PodReady); {
 	case err == nil:
 		w.Progress = &p
 	case ready != nil && ready.Status == corev1.ConditionTrue: // an unready pod may not be listening yet
-		w.Trouble = &backup.Hindrance{Reason: "NoAnswer", Message: fmt.Sprintf(
+		w.PodProblem = &backup.Blocker{Reason: "NoAnswer", Message: fmt.Sprintf(
 			"Cannot get the archiver's progress from pod %s; the operator must be able to reach its port %d: %v", pod.Name, resources.ArchiverPort, err)}
 	}
 	return nil
@@ -73,7 +73,7 @@ func (r *Reconciler) archiverPod(ctx context.Context, s *v1alpha1.MetaStoreBacku
 	for i := range list.Items {
 		p := &list.Items[i]
 		ended := p.DeletionTimestamp != nil || p.Status.Phase == corev1.PodFailed || p.Status.Phase == corev1.PodSucceeded
-		if !ended && p.Annotations[resources.AnnotationArchive] == resources.ChangesLocation(s) &&
+		if !ended && p.Annotations[resources.AnnotationArchive] == resources.ArchiveLocation(s) &&
 			(newest == nil || newest.CreationTimestamp.Before(&p.CreationTimestamp)) {
 			newest = p
 		}
@@ -82,31 +82,31 @@ func (r *Reconciler) archiverPod(ctx context.Context, s *v1alpha1.MetaStoreBacku
 }
 
 // podRejection returns why the API server rejects a Deployment's pod, or nil if it does not.
-func refusedPod(d *appsv1.Deployment) *backup.Hindrance {
+func podRejection(d *appsv1.Deployment) *backup.Blocker {
 	for _, c := range d.Status.Conditions {
 		if c.Type == appsv1.DeploymentReplicaFailure && c.Status == corev1.ConditionTrue {
-			return &backup.Hindrance{Reason: "PodForbidden", Message: fmt.Sprintf("The pod of Deployment %s could not be created: %s", d.Name, c.Message)}
+			return &backup.Blocker{Reason: "PodForbidden", Message: fmt.Sprintf("The pod of Deployment %s could not be created: %s", d.Name, c.Message)}
 		}
 	}
 	return nil
 }
 
-func askArchiver(ctx context.Context, address string) (backup.Progress, error) {
+func queryArchiver(ctx context.Context, address string) (backup.ArchiverProgress, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/status", nil)
 	if err != nil {
-		return backup.Progress{}, err
+		return backup.ArchiverProgress{}, err
 	}
-	response, err := archivers.Do(request)
+	response, err := archiverClient.Do(request)
 	if err != nil {
-		return backup.Progress{}, err
+		return backup.ArchiverProgress{}, err
 	}
 	defer func() { _ = response.Body.Close() }() // nothing was written, so the error does not matter
 	if response.StatusCode != http.StatusOK {
-		return backup.Progress{}, fmt.Errorf("unexpected HTTP status %d", response.StatusCode)
+		return backup.ArchiverProgress{}, fmt.Errorf("unexpected HTTP status %d", response.StatusCode)
 	}
-	answer, err := io.ReadAll(io.LimitReader(response.Body, maxAnswerBytes))
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxStatusBytes))
 	if err != nil {
-		return backup.Progress{}, fmt.Errorf("read the response: %w", err)
+		return backup.ArchiverProgress{}, fmt.Errorf("read the response: %w", err)
 	}
-	return backup.ParseProgress(answer)
+	return backup.ParseProgress(body)
 }

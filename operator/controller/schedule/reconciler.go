@@ -48,34 +48,34 @@ type Reconciler struct {
 	// resources.Architectures.
 	Architectures []string
 	// UIDPolicy determines who assigns the user and group IDs of pods.
-	Users resources.Users
+	UIDPolicy resources.UIDPolicy
 	// QueryArchiver gets the progress of the archiver at HOST:PORT. If it is nil, an HTTP request is used.
-	AskArchiver func(ctx context.Context, address string) (backup.Progress, error)
-	Pace        kube.Pace
+	QueryArchiver func(ctx context.Context, address string) (backup.ArchiverProgress, error)
+	Requeue       kube.RequeueIntervals
 	// Now returns the current time. Tests replace it.
 	Now func() time.Time
 	// Concurrency is the maximum number of concurrent reconciles.
 	Concurrency int
 
-	contests kube.Contests
+	applyBackoff kube.ApplyBackoff
 }
 
 // SetupWithManager registers the reconciler and its watches.
 func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
-	r.Events = kube.ShortenNotes(r.Events)
+	r.Events = kube.TruncateNotes(r.Events)
 	return ctrl.NewControllerManagedBy(mgr).
 		Named("metastorebackupschedule").
 		For(&v1alpha1.MetaStoreBackupSchedule{}, builder.WithPredicates(
 			predicate.Or(predicate.GenerationChangedPredicate{}, predicate.AnnotationChangedPredicate{}))).
-		Watches(&v1alpha1.MetaStoreBackup{}, handler.EnqueueRequestsFromMapFunc(scheduleOf)).
-		Watches(&corev1.Pod{}, handler.EnqueueRequestsFromMapFunc(scheduleOf)).
-		Watches(&v1alpha1.MetaStoreBackupSchedule{}, handler.Funcs{DeleteFunc: r.noteDeletion}).
-		WithOptions(r.Pace.Options(r.Concurrency)).
+		Watches(&v1alpha1.MetaStoreBackup{}, handler.EnqueueRequestsFromMapFunc(mapToSchedule)).
+		Watches(&corev1.Pod{}, handler.EnqueueRequestsFromMapFunc(mapToSchedule)).
+		Watches(&v1alpha1.MetaStoreBackupSchedule{}, handler.Funcs{DeleteFunc: r.onScheduleDeleted}).
+		WithOptions(r.Requeue.Options(r.Concurrency)).
 		Complete(r)
 }
 
 // mapToSchedule maps a backup or an archiver pod to the schedule that created it.
-func scheduleOf(_ context.Context, o client.Object) []reconcile.Request {
+func mapToSchedule(_ context.Context, o client.Object) []reconcile.Request {
 	name := o.GetLabels()[v1alpha1.LabelSchedule]
 	if name == "" {
 		return nil
@@ -87,18 +87,18 @@ func scheduleOf(_ context.Context, o client.Object) []reconcile.Request {
 func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result, error) {
 	s := &v1alpha1.MetaStoreBackupSchedule{}
 	if err := r.Client.Get(ctx, req.NamespacedName, s); err != nil || s.DeletionTimestamp != nil {
-		forgetMetrics(req.NamespacedName)
-		r.contests.Forget(req.NamespacedName)
+		deleteMetrics(req.NamespacedName)
+		r.applyBackoff.Forget(req.NamespacedName)
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
 	kube.WarnOfInvalidValues(r.Events, s)
-	changes := r.keepChanges(ctx, s)
-	w, err := makeWorld(s, r.Now())
+	changes := r.reconcileArchiver(ctx, s)
+	w, err := newScheduleState(s, r.Now())
 	if err != nil {
 		if err := r.reportInvalid(ctx, s, changes, err); err != nil {
 			return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 		}
-		return ctrl.Result{RequeueAfter: changes.again}, nil
+		return ctrl.Result{RequeueAfter: changes.requeueAfter}, nil
 	}
 	if c := changes.status; c != nil && c.LastGap != nil {
 		w.LastGap, w.GapBackup = c.LastGap.Time, c.GapBackup
@@ -108,31 +108,31 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		return ctrl.Result{}, fmt.Errorf("observe state: %w", err)
 	}
 	actErr := r.act(ctx, s, d)
-	if err := r.report(ctx, s, changes, w, d, actErr); err != nil {
+	if err := r.updateStatus(ctx, s, changes, w, d, actErr); err != nil {
 		return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 	}
 	switch {
 	case actErr != nil:
 		return ctrl.Result{}, actErr
 	case d.Action != "":
-		return ctrl.Result{RequeueAfter: r.Pace.Step}, nil
-	case d.Wake.IsZero():
-		return ctrl.Result{RequeueAfter: changes.again}, nil
+		return ctrl.Result{RequeueAfter: r.Requeue.AfterStep}, nil
+	case d.RequeueAt.IsZero():
+		return ctrl.Result{RequeueAfter: changes.requeueAfter}, nil
 	}
 	// Requeue at least hourly, so that the schedule adapts if the system clock is changed.
-	return ctrl.Result{RequeueAfter: min(cmp.Or(changes.again, time.Hour), max(r.Pace.Step, d.Wake.Sub(w.Now)))}, nil
+	return ctrl.Result{RequeueAfter: min(cmp.Or(changes.requeueAfter, time.Hour), max(r.Requeue.AfterStep, d.RequeueAt.Sub(w.Now)))}, nil
 }
 
 // decide plans the next step from the cached backups. If there is a step, it plans again with a live read,
 // because the cache may lack the newest backup.
-func (r *Reconciler) decide(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, w *backup.ScheduleWorld) (backup.ScheduleDecision, error) {
+func (r *Reconciler) decide(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, w *backup.ScheduleState) (backup.ScheduleDecision, error) {
 	var d backup.ScheduleDecision
 	for _, reader := range []client.Reader{r.Client, r.Live} {
 		list := &v1alpha1.MetaStoreBackupList{}
 		if err := reader.List(ctx, list, client.InNamespace(s.Namespace), client.MatchingLabels{v1alpha1.LabelSchedule: s.Name}); err != nil {
 			return d, fmt.Errorf("list backups: %w", err)
 		}
-		w.Backups = madeBy(s, list.Items)
+		w.Backups = backupsCreatedBy(s, list.Items)
 		used, err := kube.BackupsInUse(ctx, reader, s.Namespace)
 		if err != nil {
 			return d, err
@@ -140,7 +140,7 @@ func (r *Reconciler) decide(ctx context.Context, s *v1alpha1.MetaStoreBackupSche
 		for i := range w.Backups {
 			w.Backups[i].InUse = used[w.Backups[i].Name]
 		}
-		if d = backup.NextOfSchedule(*w); d.Action == "" {
+		if d = backup.NextForSchedule(*w); d.Action == "" {
 			break
 		}
 	}
@@ -152,14 +152,14 @@ func (r *Reconciler) act(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedul
 	switch d.Action {
 	case "":
 		return nil
-	case backup.MakeBackup:
+	case backup.CreateBackup:
 		err = r.Client.Create(ctx, newBackup(s, d), client.FieldOwner(resources.FieldManager))
 		if apierrors.IsAlreadyExists(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
 			err = nil // an earlier reconcile created it
 		}
 	case backup.RemoveBackup:
 		b := &v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: d.Name, UID: types.UID(d.UID)}}
-		if err = kube.DeleteObserved(ctx, r.Client, b); kube.IsOutdated(err) {
+		if err = kube.DeleteObserved(ctx, r.Client, b); kube.IsStale(err) {
 			return nil // the name now belongs to another backup
 		}
 	}
@@ -181,8 +181,8 @@ func newBackup(s *v1alpha1.MetaStoreBackupSchedule, d backup.ScheduleDecision) *
 		},
 		Spec: *s.Spec.Template.Spec.DeepCopy(),
 	}
-	if !d.Due.IsZero() {
-		b.Annotations = map[string]string{v1alpha1.AnnotationScheduledAt: d.Due.UTC().Format(time.RFC3339)}
+	if !d.ScheduledAt.IsZero() {
+		b.Annotations = map[string]string{v1alpha1.AnnotationScheduledAt: d.ScheduledAt.UTC().Format(time.RFC3339)}
 	}
 	return b
 }

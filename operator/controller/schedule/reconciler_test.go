@@ -29,16 +29,16 @@ func TestAScheduleDeletesOnlyTheBackupThatItObserved(t *testing.T) {
 		ObjectMeta: metav1.ObjectMeta{Name: "nightly", Annotations: map[string]string{v1alpha1.AnnotationBackupNow: "1"}},
 		Spec:       v1alpha1.MetaStoreBackupScheduleSpec{Schedule: "@daily", Suspend: true, ConcurrencyPolicy: v1alpha1.BackupReplace},
 	}
-	w, err := makeWorld(s, time.Now())
+	w, err := newScheduleState(s, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.Backups = madeBy(s, []v1alpha1.MetaStoreBackup{{
+	w.Backups = backupsCreatedBy(s, []v1alpha1.MetaStoreBackup{{
 		ObjectMeta: metav1.ObjectMeta{Name: "nightly-1", UID: "observed", Labels: map[string]string{v1alpha1.LabelSchedule: s.Name}},
 	}})
 	c := &deleteRecorder{}
 	r := &Reconciler{Client: c, Events: &events.FakeRecorder{}}
-	if err := r.act(t.Context(), s, backup.NextOfSchedule(w)); err != nil {
+	if err := r.act(t.Context(), s, backup.NextForSchedule(w)); err != nil {
 		t.Fatal(err)
 	}
 	if p := c.options.Preconditions; p == nil || p.UID == nil || *p.UID != "observed" {
@@ -48,7 +48,7 @@ func TestAScheduleDeletesOnlyTheBackupThatItObserved(t *testing.T) {
 
 func TestAHugeStartingDeadlineDoesNotOverflow(t *testing.T) {
 	seconds := int64(18446744074) // in nanoseconds, 2^64 plus 0.3 s
-	w, err := makeWorld(&v1alpha1.MetaStoreBackupSchedule{Spec: v1alpha1.MetaStoreBackupScheduleSpec{Schedule: "@daily", StartingDeadlineSeconds: &seconds}}, time.Now())
+	w, err := newScheduleState(&v1alpha1.MetaStoreBackupSchedule{Spec: v1alpha1.MetaStoreBackupScheduleSpec{Schedule: "@daily", StartingDeadlineSeconds: &seconds}}, time.Now())
 	if err != nil || w.StartingDeadline < 10*365*24*time.Hour {
 		t.Errorf("the deadline is %s (%v), want many years", w.StartingDeadline, err)
 	}

@@ -23,33 +23,33 @@ import (
 // BackupCurrent computes the BackupCurrent condition from a schedule and the backups in its namespace.
 // applicable is false if the schedule does not expect a backup yet. It returns an error if the schedule is
 // invalid.
-func BackupCurrent(s *v1alpha1.MetaStoreBackupSchedule, backups []v1alpha1.MetaStoreBackup, now time.Time) (c metav1.Condition, judged bool, err error) {
-	w, err := makeWorld(s, now)
+func BackupCurrent(s *v1alpha1.MetaStoreBackupSchedule, backups []v1alpha1.MetaStoreBackup, now time.Time) (c metav1.Condition, applicable bool, err error) {
+	w, err := newScheduleState(s, now)
 	if err != nil {
 		return metav1.Condition{}, false, err
 	}
-	w.Backups = madeBy(s, backups)
-	c, judged = current(w)
-	return c, judged, nil
+	w.Backups = backupsCreatedBy(s, backups)
+	c, applicable = backupCurrentCondition(w)
+	return c, applicable, nil
 }
 
-func current(w backup.ScheduleWorld) (c metav1.Condition, judged bool) {
-	switch currency := backup.CurrencyOf(w); {
-	case !currency.Judged:
+func backupCurrentCondition(w backup.ScheduleState) (c metav1.Condition, applicable bool) {
+	switch freshness := backup.CheckFreshness(w); {
+	case !freshness.Applicable:
 		return metav1.Condition{}, false
-	case currency.Current:
-		return kube.True(currency.Reason, currency.Message), true
+	case freshness.Current:
+		return kube.True(freshness.Reason, freshness.Message), true
 	default:
-		return kube.False(currency.Reason, currency.Message), true
+		return kube.False(freshness.Reason, freshness.Message), true
 	}
 }
 
 // newScheduleState builds the planner's input from a schedule, without its backups. It returns an error if
 // the schedule is invalid.
-func makeWorld(s *v1alpha1.MetaStoreBackupSchedule, now time.Time) (backup.ScheduleWorld, error) {
-	table, err := backup.ParseTimetable(s.Spec.Schedule, s.Spec.TimeZone)
-	w := backup.ScheduleWorld{
-		Name: s.Name, Now: now, CreatedAt: s.CreationTimestamp.Time, Table: table,
+func newScheduleState(s *v1alpha1.MetaStoreBackupSchedule, now time.Time) (backup.ScheduleState, error) {
+	table, err := backup.ParseCronSchedule(s.Spec.Schedule, s.Spec.TimeZone)
+	w := backup.ScheduleState{
+		Name: s.Name, Now: now, CreatedAt: s.CreationTimestamp.Time, Cron: table,
 		Suspended: s.Spec.Suspend, Replace: s.Spec.ConcurrencyPolicy == v1alpha1.BackupReplace,
 		StartingDeadline: time.Duration(min(ptr.Deref(s.Spec.StartingDeadlineSeconds, 0), math.MaxInt32)) * time.Second, // must not overflow
 		Deadline:         time.Duration(resources.BackupDeadlineSeconds(&s.Spec.Template.Spec.BackupSettings)) * time.Second,
@@ -68,11 +68,11 @@ func makeWorld(s *v1alpha1.MetaStoreBackupSchedule, now time.Time) (backup.Sched
 }
 
 // backupsCreatedBy returns the backups that a schedule has created.
-func madeBy(s *v1alpha1.MetaStoreBackupSchedule, all []v1alpha1.MetaStoreBackup) []backup.ScheduledBackup {
+func backupsCreatedBy(s *v1alpha1.MetaStoreBackupSchedule, all []v1alpha1.MetaStoreBackup) []backup.ScheduledBackup {
 	var out []backup.ScheduledBackup
 	for i := range all {
 		b := &all[i]
-		if b.Labels[v1alpha1.LabelSchedule] != s.Name || !resources.BackUpTheSame(&b.Spec, &s.Spec.Template.Spec) {
+		if b.Labels[v1alpha1.LabelSchedule] != s.Name || !resources.SameBackupSource(&b.Spec, &s.Spec.Template.Spec) {
 			continue
 		}
 		m := backup.ScheduledBackup{Name: b.Name, UID: string(b.UID), CreatedAt: b.CreationTimestamp.Time, Outcome: kube.BackupOutcome(b), Deleting: b.DeletionTimestamp != nil}
@@ -91,7 +91,7 @@ func madeBy(s *v1alpha1.MetaStoreBackupSchedule, all []v1alpha1.MetaStoreBackup)
 }
 
 // reportInvalid writes the status of a schedule whose spec is invalid.
-func (r *Reconciler) reportInvalid(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, changes changesReport, invalid error) error {
+func (r *Reconciler) reportInvalid(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, changes archiveReport, invalid error) error {
 	updated := s.DeepCopy()
 	changes.writeTo(updated, r.Now())
 	updated.Status.ObservedGeneration = s.Generation
@@ -99,11 +99,11 @@ func (r *Reconciler) reportInvalid(ctx context.Context, s *v1alpha1.MetaStoreBac
 	now := r.Now()
 	kube.SetCondition(&updated.Status.Conditions, s, now, v1alpha1.ConditionReady, kube.False("ScheduleInvalid", invalid.Error()))
 	kube.SetCondition(&updated.Status.Conditions, s, now, v1alpha1.ConditionStalled, kube.True("ScheduleInvalid", invalid.Error()))
-	return r.write(ctx, s, updated, changes)
+	return r.patchStatus(ctx, s, updated, changes)
 }
 
 // updateStatus computes the status, and writes it if it has changed.
-func (r *Reconciler) report(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, changes changesReport, w backup.ScheduleWorld, d backup.ScheduleDecision, actErr error) error {
+func (r *Reconciler) updateStatus(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, changes archiveReport, w backup.ScheduleState, d backup.ScheduleDecision, actErr error) error {
 	updated := s.DeepCopy()
 	changes.writeTo(updated, w.Now)
 	status := &updated.Status
@@ -115,7 +115,7 @@ func (r *Reconciler) report(ctx context.Context, s *v1alpha1.MetaStoreBackupSche
 			status.Changes.GapBackup = d.GapBackup
 		}
 	}
-	status.NextScheduleTime = timeOrNil(d.Wake)
+	status.NextScheduleTime = timeOrNil(d.RequeueAt)
 	status.Active = nil
 	for _, m := range w.Backups {
 		if m.Outcome == "" && !m.Deleting {
@@ -123,40 +123,40 @@ func (r *Reconciler) report(ctx context.Context, s *v1alpha1.MetaStoreBackupSche
 		}
 	}
 	slices.Sort(status.Active)
-	if err := r.lastSuccess(ctx, s, status, w.Now); err != nil {
+	if err := r.recordLastSuccess(ctx, s, status, w.Now); err != nil {
 		return err
 	}
 	set := func(conditionType string, c metav1.Condition) {
 		kube.SetCondition(&status.Conditions, s, w.Now, conditionType, c)
 	}
-	c, judged := current(w)
+	c, applicable := backupCurrentCondition(w)
 	switch {
 	case actErr != nil:
 		set(v1alpha1.ConditionReady, kube.False("ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)))
 	case w.Suspended:
 		set(v1alpha1.ConditionReady, kube.True("Suspended", "Scheduled backups are suspended"))
-	case judged && c.Status == metav1.ConditionFalse: // kubectl get shows the message of Ready
+	case applicable && c.Status == metav1.ConditionFalse: // kubectl get shows the message of Ready
 		set(v1alpha1.ConditionReady, kube.True("Scheduled", c.Message+"; run kubectl get metastorebackups for details"))
-	case changes.verdict.State == backup.ChangesHindered:
-		set(v1alpha1.ConditionReady, kube.True("Scheduled", "Backups are running on schedule, but the change archive needs attention: "+changes.verdict.Message))
-	case judged && c.Reason == backup.ClusterChanged:
+	case changes.health.State == backup.ArchiveDegraded:
+		set(v1alpha1.ConditionReady, kube.True("Scheduled", "Backups are running on schedule, but the change archive needs attention: "+changes.health.Message))
+	case applicable && c.Reason == backup.ClusterChanged:
 		set(v1alpha1.ConditionReady, kube.True("Scheduled", c.Message))
 	default:
 		set(v1alpha1.ConditionReady, kube.True("Scheduled", "Backups are running on schedule"))
 	}
 	meta.RemoveStatusCondition(&status.Conditions, v1alpha1.ConditionStalled)
-	if judged {
+	if applicable {
 		set(v1alpha1.ConditionBackupCurrent, c)
 	} else {
 		meta.RemoveStatusCondition(&status.Conditions, v1alpha1.ConditionBackupCurrent)
 	}
-	return r.write(ctx, s, updated, changes)
+	return r.patchStatus(ctx, s, updated, changes)
 }
 
 // recordLastSuccess records the newest complete backup in the status, where it remains after the backup is
 // deleted. A time in the future comes from a wrong clock, and is discarded because it would hide all later
 // backups.
-func (r *Reconciler) lastSuccess(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, status *v1alpha1.MetaStoreBackupScheduleStatus, now time.Time) error {
+func (r *Reconciler) recordLastSuccess(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, status *v1alpha1.MetaStoreBackupScheduleStatus, now time.Time) error {
 	list := &v1alpha1.MetaStoreBackupList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(s.Namespace), client.MatchingLabels{v1alpha1.LabelSchedule: s.Name}); err != nil {
 		return fmt.Errorf("list backups: %w", err)
@@ -167,7 +167,7 @@ func (r *Reconciler) lastSuccess(ctx context.Context, s *v1alpha1.MetaStoreBacku
 	for i := range list.Items {
 		b := &list.Items[i]
 		at := b.Status.CompletedAt
-		if kube.BackupOutcome(b) != backup.Complete || !resources.BackUpTheSame(&b.Spec, &s.Spec.Template.Spec) || at == nil || at.After(now) || status.LastSuccessfulTime != nil && !status.LastSuccessfulTime.Before(at) {
+		if kube.BackupOutcome(b) != backup.Complete || !resources.SameBackupSource(&b.Spec, &s.Spec.Template.Spec) || at == nil || at.After(now) || status.LastSuccessfulTime != nil && !status.LastSuccessfulTime.Before(at) {
 			continue
 		}
 		status.LastSuccessfulTime, status.LastSuccessfulBackup = at.DeepCopy(), b.Name
@@ -184,17 +184,17 @@ func timeOrNil(t time.Time) *metav1.Time {
 }
 
 // patchStatus writes the status if it has changed, and emits a Warning event for each new problem.
-func (r *Reconciler) write(ctx context.Context, s, updated *v1alpha1.MetaStoreBackupSchedule, changes changesReport) error {
-	setMetrics(updated, changes.verdict)
+func (r *Reconciler) patchStatus(ctx context.Context, s, updated *v1alpha1.MetaStoreBackupSchedule, changes archiveReport) error {
+	setMetrics(updated, changes.health)
 	if equality.Semantic.DeepEqual(s.Status, updated.Status) {
 		return nil
 	}
-	r.notifyOfChanges(s, updated, changes.verdict)
+	r.emitArchiveEvents(s, updated, changes.health)
 	for _, t := range []string{v1alpha1.ConditionStalled, v1alpha1.ConditionBackupCurrent} {
-		was, is := meta.FindStatusCondition(s.Status.Conditions, t), meta.FindStatusCondition(updated.Status.Conditions, t)
-		bad := is != nil && ((is.Status == metav1.ConditionTrue) == (t == v1alpha1.ConditionStalled) || is.Reason == backup.ClusterChanged)
-		if bad && (was == nil || was.Status != is.Status || was.Reason != is.Reason) {
-			r.Events.Eventf(s, nil, corev1.EventTypeWarning, is.Reason, t, "%s", is.Message)
+		before, after := meta.FindStatusCondition(s.Status.Conditions, t), meta.FindStatusCondition(updated.Status.Conditions, t)
+		bad := after != nil && ((after.Status == metav1.ConditionTrue) == (t == v1alpha1.ConditionStalled) || after.Reason == backup.ClusterChanged)
+		if bad && (before == nil || before.Status != after.Status || before.Reason != after.Reason) {
+			r.Events.Eventf(s, nil, corev1.EventTypeWarning, after.Reason, t, "%s", after.Message)
 		}
 	}
 	err := r.Client.Status().Patch(ctx, updated, client.MergeFrom(s), client.FieldOwner(resources.FieldManager))

@@ -28,9 +28,9 @@ type Fake struct {
 	nextID    member.ID
 	committed uint64
 	// otherKeyspaceWrites counts the writes to non-default keyspaces.
-	elsewhere int
-	leader    member.ID
-	members   map[member.ID]*member.Member
+	otherKeyspaceWrites int
+	leader              member.ID
+	members             map[member.ID]*member.Member
 	// removed holds the IDs of removed members, which must never rejoin.
 	removed map[member.ID]bool
 	// disks maps each volume to the member whose data it holds.
@@ -39,34 +39,34 @@ type Fake struct {
 	running map[string]member.ID
 	applied map[member.ID]uint64
 	// recoveryIDs maps each volume to the last recovery ID that it was started with.
-	forced map[string]string
+	recoveryIDs map[string]string
 	// tokens maps each volume to its cluster token, and preRestore to the data that a restore has replaced.
-	tokens  map[string]string
-	before  map[string]*before
-	lagging map[string]bool
-	space   space
-	fail    func(call string) error
-	users   users
-	groups  groups
+	tokens     map[string]string
+	preRestore map[string]*preRestoreState
+	lagging    map[string]bool
+	space      space
+	fail       func(call string) error
+	auth       authState
+	groups     groups
 	// upgradeUnfinished is true if the cluster's feature level is below that of its members.
-	upgradeUnfinished bool
-	changes           []string
-	ports             map[string]peerPort
-	cutOff            []string
+	upgradeUnfinished    bool
+	changes              []string
+	ports                map[string]peerPort
+	reachabilityFailures []string
 }
 
-var _ member.Access = (*Fake)(nil)
+var _ member.Client = (*Fake)(nil)
 
 // ExitCode is the exit code of a fake server, or Running.
-type Exit int
+type ExitCode int
 
 // The server exit codes that the fake can return.
 const (
-	Running     Exit = 0
-	ExitOther   Exit = 1
-	ExitEmpty   Exit = 3
-	ExitForeign Exit = 4
-	ExitRemoved Exit = 8
+	Running     ExitCode = 0
+	ExitOther   ExitCode = 1
+	ExitEmpty   ExitCode = 3
+	ExitForeign ExitCode = 4
+	ExitRemoved ExitCode = 8
 )
 
 // NewFake returns a cluster without members.
@@ -74,13 +74,13 @@ func NewFake() *Fake {
 	return &Fake{
 		clusterID: 0xc1, nextID: 0x10, committed: 5,
 		members: map[member.ID]*member.Member{}, removed: map[member.ID]bool{}, disks: map[string]member.ID{},
-		running: map[string]member.ID{}, forced: map[string]string{}, tokens: map[string]string{}, before: map[string]*before{}, applied: map[member.ID]uint64{}, lagging: map[string]bool{}, space: newSpace(),
+		running: map[string]member.ID{}, recoveryIDs: map[string]string{}, tokens: map[string]string{}, preRestore: map[string]*preRestoreState{}, applied: map[member.ID]uint64{}, lagging: map[string]bool{}, space: newSpace(),
 	}
 }
 
 // Start starts a server in a pod. volume identifies its data volume, and peerURL is its own peer URL. If seed
 // is true, the server bootstraps a new cluster. A new recoveryID makes it force a new cluster.
-func (f *Fake) Start(pod, volume, peerURL string, seed bool, force string) Exit {
+func (f *Fake) Start(pod, volume, peerURL string, seed bool, recoveryID string) ExitCode {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if id, ok := f.disks[volume]; ok {
@@ -91,9 +91,9 @@ func (f *Fake) Start(pod, volume, peerURL string, seed bool, force string) Exit 
 		if m == nil {
 			return ExitForeign
 		}
-		if force != "" && f.forced[volume] != force {
-			f.forced[volume] = force
-			f.forget(m)
+		if recoveryID != "" && f.recoveryIDs[volume] != recoveryID {
+			f.recoveryIDs[volume] = recoveryID
+			f.forceNewCluster(m)
 		}
 		return f.serve(pod, m)
 	}
@@ -109,7 +109,7 @@ func (f *Fake) Start(pod, volume, peerURL string, seed bool, force string) Exit 
 		return ExitOther
 	case m.Name != "":
 		return ExitEmpty // any running member reports that this one has started before
-	case !f.quorum():
+	case !f.hasQuorum():
 		return ExitOther
 	}
 	f.disks[volume] = m.ID
@@ -118,7 +118,7 @@ func (f *Fake) Start(pod, volume, peerURL string, seed bool, force string) Exit 
 }
 
 // forceNewCluster makes survivor the only member. Entries that it had not applied are lost.
-func (f *Fake) forget(survivor *member.Member) {
+func (f *Fake) forceNewCluster(survivor *member.Member) {
 	for id := range f.members {
 		if id != survivor.ID {
 			delete(f.members, id)
@@ -127,7 +127,7 @@ func (f *Fake) forget(survivor *member.Member) {
 	}
 	survivor.Learner = false
 	f.committed = f.applied[survivor.ID] + 1
-	f.note("force %s", survivor.Name)
+	f.record("force %s", survivor.Name)
 	f.elect()
 }
 
@@ -157,7 +157,7 @@ func (f *Fake) Lag(pod string, on bool) {
 func (f *Fake) Write(n uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !f.quorum() {
+	if !f.hasQuorum() {
 		return false
 	}
 	f.committed += n
@@ -165,10 +165,10 @@ func (f *Fake) Write(n uint64) bool {
 }
 
 // WriteOtherKeyspace simulates a client write to a non-default keyspace.
-func (f *Fake) WriteElsewhere() {
+func (f *Fake) WriteOtherKeyspace() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.elsewhere++
+	f.otherKeyspaceWrites++
 }
 
 // Fail installs a hook that can fail each call. call is, for example, "look POD", "add", "promote", "remove"
@@ -214,42 +214,42 @@ func (f *Fake) Leader() string {
 func (f *Fake) ClusterID() uint64 { return f.clusterID }
 
 // Observe implements member.Client.
-func (f *Fake) Look(_ context.Context, endpoints []string) member.View {
+func (f *Fake) Observe(_ context.Context, endpoints []string) member.View {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	v := member.View{Status: map[string]member.Status{}, Errs: map[string]error{}}
 	for _, endpoint := range endpoints {
-		s, err := f.status(host(endpoint))
+		s, err := f.status(podFromURL(endpoint))
 		if err != nil {
 			v.Errs[endpoint] = err
 			continue
 		}
 		v.Status[endpoint] = s
 	}
-	if len(v.Status) == 0 || !f.quorum() {
+	if len(v.Status) == 0 || !f.hasQuorum() {
 		v.ListErr = errors.New("no member confirmed the membership list with a quorum")
-		return f.guard(v, endpoints)
+		return f.enforceAuth(v, endpoints)
 	}
 	v.ClusterID = f.clusterID
 	for _, m := range f.members {
 		v.Members = append(v.Members, *m)
 	}
 	slices.SortFunc(v.Members, func(a, b member.Member) int { return cmp.Compare(a.ID, b.ID) })
-	return f.guard(v, endpoints)
+	return f.enforceAuth(v, endpoints)
 }
 
 // AddLearner implements member.Client.
 func (f *Fake) AddLearner(_ context.Context, _ []string, peerURL string) (member.ID, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.may("add"); err != nil {
+	if err := f.beginChange("add"); err != nil {
 		return 0, err
 	}
 	if f.byPeer(peerURL) != nil {
 		return 0, fmt.Errorf("add learner %s: peer URLs already exist", peerURL)
 	}
 	m := f.add(peerURL, true)
-	f.note("add %s", host(peerURL))
+	f.record("add %s", podFromURL(peerURL))
 	return m.ID, nil
 }
 
@@ -257,7 +257,7 @@ func (f *Fake) AddLearner(_ context.Context, _ []string, peerURL string) (member
 func (f *Fake) Promote(_ context.Context, _ []string, id member.ID) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.may("promote"); err != nil {
+	if err := f.beginChange("promote"); err != nil {
 		return err
 	}
 	m := f.members[id]
@@ -268,7 +268,7 @@ func (f *Fake) Promote(_ context.Context, _ []string, id member.ID) error {
 		return member.ErrNotReady
 	}
 	m.Learner = false
-	f.note("promote %s", m.Name)
+	f.record("promote %s", m.Name)
 	return nil
 }
 
@@ -276,7 +276,7 @@ func (f *Fake) Promote(_ context.Context, _ []string, id member.ID) error {
 func (f *Fake) Remove(_ context.Context, _ []string, id member.ID) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.may("remove"); err != nil {
+	if err := f.beginChange("remove"); err != nil {
 		return err
 	}
 	m := f.members[id]
@@ -285,7 +285,7 @@ func (f *Fake) Remove(_ context.Context, _ []string, id member.ID) error {
 	}
 	delete(f.members, id)
 	f.removed[id] = true
-	f.note("remove %s", host(m.PeerURLs[0]))
+	f.record("remove %s", podFromURL(m.PeerURLs[0]))
 	f.elect()
 	return nil
 }
@@ -294,30 +294,30 @@ func (f *Fake) Remove(_ context.Context, _ []string, id member.ID) error {
 func (f *Fake) MoveLeader(_ context.Context, leaderEndpoint string, to member.ID) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.may("move"); err != nil {
+	if err := f.beginChange("move"); err != nil {
 		return err
 	}
 	m := f.members[to]
 	switch {
 	case m == nil:
 		return member.ErrNotFound
-	case f.running[host(leaderEndpoint)] != f.leader:
+	case f.running[podFromURL(leaderEndpoint)] != f.leader:
 		return errors.New("move leader: this member is not the leader")
 	case m.Learner || !f.alive(m):
 		return errors.New("move leader: the target cannot lead")
 	}
 	f.leader = to
-	f.note("move %s", m.Name)
+	f.record("move %s", m.Name)
 	return nil
 }
 
-func (f *Fake) may(call string) error {
+func (f *Fake) beginChange(call string) error {
 	if f.fail != nil {
 		if err := f.fail(call); err != nil {
 			return err
 		}
 	}
-	if !f.quorum() {
+	if !f.hasQuorum() {
 		return errors.New("no quorum")
 	}
 	f.committed++
@@ -341,15 +341,15 @@ func (f *Fake) status(pod string) (member.Status, error) {
 	return member.Status{
 		ID: id, ClusterID: f.clusterID, Leader: f.leader, Learner: m.Learner, Version: Version,
 		RaftIndex: f.committed, AppliedIndex: f.applied[id], RaftTerm: 2, DBSizeBytes: f.space.sizes[id], DBUsedBytes: f.space.used[id],
-		LogTerm: 2, LogIndex: f.applied[id], Revision: int64(f.committed), Written: fmt.Sprint(f.elsewhere),
+		LogTerm: 2, LogIndex: f.applied[id], Revision: int64(f.committed), WriteFingerprint: fmt.Sprint(f.otherKeyspaceWrites),
 		QuotaBytes: f.space.quotas[id], Alarms: slices.Clone(f.space.alarms),
 		Compacted: f.space.compacted,
 	}, nil
 }
 
-func (f *Fake) serve(pod string, m *member.Member) Exit {
+func (f *Fake) serve(pod string, m *member.Member) ExitCode {
 	f.running[pod] = m.ID
-	f.connect()
+	f.checkReachability()
 	m.ClientURLs = []string{strings.Replace(m.PeerURLs[0], ":2380", ":2379", 1)}
 	f.elect()
 	return Running
@@ -374,7 +374,7 @@ func (f *Fake) byPeer(peerURL string) *member.Member {
 func (f *Fake) alive(m *member.Member) bool { return m.Name != "" && f.running[m.Name] == m.ID }
 
 // hasQuorum reports whether a majority of the voters is running.
-func (f *Fake) quorum() bool {
+func (f *Fake) hasQuorum() bool {
 	voters, up := 0, 0
 	for _, m := range f.members {
 		if m.Learner {
@@ -390,7 +390,7 @@ func (f *Fake) quorum() bool {
 
 // elect keeps the current leader if possible, and otherwise elects the running voter with the lowest ID.
 func (f *Fake) elect() {
-	if !f.quorum() {
+	if !f.hasQuorum() {
 		f.leader = 0
 		return
 	}
@@ -405,12 +405,12 @@ func (f *Fake) elect() {
 	}
 }
 
-func (f *Fake) note(format string, args ...any) {
+func (f *Fake) record(format string, args ...any) {
 	f.changes = append(f.changes, fmt.Sprintf(format, args...))
 }
 
 // podFromURL returns the first label of a URL's host, which is the pod's name.
-func host(rawURL string) string {
+func podFromURL(rawURL string) string {
 	u, err := url.Parse(rawURL)
 	if err != nil {
 		return rawURL

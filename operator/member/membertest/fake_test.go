@@ -13,7 +13,7 @@ const (
 	end0  = "http://x-0.x-peers.ns.svc:2379"
 )
 
-func TestFakeKeepsTheRulesOfMembership(t *testing.T) {
+func TestFakeEnforcesMembershipRules(t *testing.T) {
 	f := NewFake()
 	if got := f.Start("x-1", "v1", peer1, false, ""); got != ExitOther {
 		t.Fatalf("a joiner without a cluster: %d", got)
@@ -33,7 +33,7 @@ func TestFakeKeepsTheRulesOfMembership(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.Stop("x-1")
-	if v := f.Look(t.Context(), []string{end0}); v.ListErr == nil || v.Status[end0].Leader != 0 {
+	if v := f.Observe(t.Context(), []string{end0}); v.ListErr == nil || v.Status[end0].Leader != 0 {
 		t.Errorf("one of two voters is a quorum: %+v", v)
 	}
 	if _, err := f.AddLearner(t.Context(), nil, "http://x-2:2380"); err == nil {
@@ -41,7 +41,7 @@ func TestFakeKeepsTheRulesOfMembership(t *testing.T) {
 	}
 }
 
-func TestFakeNeverTakesAnIdentityBack(t *testing.T) {
+func TestFakeRejectsRemovedMembers(t *testing.T) {
 	f := NewFake()
 	f.Start("x-0", "v0", peer0, true, "")
 	id, _ := f.AddLearner(t.Context(), nil, peer1)

@@ -13,24 +13,24 @@ import (
 // groups holds the fake's Raft groups, and the keyspaces that clients write to.
 type groups struct {
 	// additional is the number of groups other than the first.
-	further   int
-	keyspaces []member.PlacedKeyspace
+	additional int
+	keyspaces  []member.PlacedKeyspace
 	// writes is the write rate of each keyspace, per second.
-	writes  map[string]int64
-	seconds map[member.ID]float64
+	writes     map[string]int64
+	cpuSeconds map[member.ID]float64
 	// slowMoveCalls is how many more calls to MoveKeyspace report that the move is in progress.
-	slow int
+	slowMoveCalls int
 }
 
 // leaderMaxWritesPerSecond is the write rate that saturates a leader's CPUs.
-const fullLeader = 10_000
+const leaderMaxWritesPerSecond = 10_000
 
 // AddKeyspace adds a keyspace to the first group, with the given write rate per second.
-func (f *Fake) Host(name string, writes int64) {
+func (f *Fake) AddKeyspace(name string, writes int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.groups.writes == nil {
-		f.groups.writes, f.groups.seconds = map[string]int64{}, map[member.ID]float64{}
+		f.groups.writes, f.groups.cpuSeconds = map[string]int64{}, map[member.ID]float64{}
 	}
 	f.groups.keyspaces = append(f.groups.keyspaces, member.PlacedKeyspace{Name: name, Group: member.FirstGroup, Revision: 1})
 	f.groups.writes[name] = writes
@@ -44,7 +44,7 @@ func (f *Fake) Serve(d time.Duration) {
 		k := &f.groups.keyspaces[i]
 		n := f.groups.writes[k.Name] * int64(d/time.Second)
 		k.Revision += n
-		f.groups.seconds[f.leaderOf(k.Group)] += float64(n) / fullLeader
+		f.groups.cpuSeconds[f.leaderOf(k.Group)] += float64(n) / leaderMaxWritesPerSecond
 	}
 }
 
@@ -52,11 +52,11 @@ func (f *Fake) Serve(d time.Duration) {
 func (f *Fake) MoveSlowly(calls int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.groups.slow = calls
+	f.groups.slowMoveCalls = calls
 }
 
 // Placement returns the group of each keyspace.
-func (f *Fake) Placed() map[string]uint32 {
+func (f *Fake) Placement() map[string]uint32 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	out := map[string]uint32{}
@@ -74,18 +74,18 @@ func (f *Fake) leaderOf(group uint32) member.ID {
 }
 
 // Load implements member.Groups.
-func (f *Fake) Work(_ context.Context, endpoints map[member.ID]string) (member.Work, error) {
+func (f *Fake) Load(_ context.Context, endpoints map[member.ID]string) (member.Load, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.may("work"); err != nil {
-		return member.Work{}, err
+	if err := f.beginChange("work"); err != nil {
+		return member.Load{}, err
 	}
-	out := member.Work{Upgraded: !f.upgradeUnfinished, Keyspaces: slices.Clone(f.groups.keyspaces), Processors: map[member.ID]member.Processors{}}
-	for id := range uint32(f.groups.further + 1) {
+	out := member.Load{Upgraded: !f.upgradeUnfinished, Keyspaces: slices.Clone(f.groups.keyspaces), CPU: map[member.ID]member.CPUUsage{}}
+	for id := range uint32(f.groups.additional + 1) {
 		out.Groups = append(out.Groups, member.Group{ID: member.FirstGroup + id, Leader: f.leaderOf(member.FirstGroup + id)})
 	}
 	for id := range endpoints {
-		out.Processors[id] = member.Processors{Seconds: f.groups.seconds[id], Count: 1}
+		out.CPU[id] = member.CPUUsage{Seconds: f.groups.cpuSeconds[id], Count: 1}
 	}
 	return out, nil
 }
@@ -94,29 +94,29 @@ func (f *Fake) Work(_ context.Context, endpoints map[member.ID]string) (member.W
 func (f *Fake) AddGroup(context.Context, []string) (uint32, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.may("group"); err != nil {
+	if err := f.beginChange("group"); err != nil {
 		return 0, err
 	}
-	f.groups.further++
-	f.note("add group %d", f.groups.further+1)
-	return uint32(f.groups.further + 1), nil
+	f.groups.additional++
+	f.record("add group %d", f.groups.additional+1)
+	return uint32(f.groups.additional + 1), nil
 }
 
 // MoveKeyspace implements member.Groups.
 func (f *Fake) MoveKeyspace(_ context.Context, _ []string, name string, to uint32) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.may("keyspace"); err != nil {
+	if err := f.beginChange("keyspace"); err != nil {
 		return err
 	}
-	if f.groups.slow > 0 {
-		f.groups.slow--
+	if f.groups.slowMoveCalls > 0 {
+		f.groups.slowMoveCalls--
 		return member.ErrMoving
 	}
 	for i := range f.groups.keyspaces {
 		if k := &f.groups.keyspaces[i]; k.Name == name {
 			k.Group = to
-			f.note("move %s to group %d", name, to)
+			f.record("move %s to group %d", name, to)
 			return nil
 		}
 	}

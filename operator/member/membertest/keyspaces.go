@@ -10,7 +10,7 @@ import (
 )
 
 // PurgeDeleted permanently removes all soft-deleted keyspaces.
-func EndDeleted(ctx context.Context, endpoints []string, config *tls.Config) error {
+func PurgeDeleted(ctx context.Context, endpoints []string, config *tls.Config) error {
 	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, TLS: config})
 	if err != nil {
 		return err

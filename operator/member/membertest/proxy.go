@@ -116,16 +116,16 @@ func (s *etcdServices) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.Sta
 	if s.proxy.Busy.Load() {
 		f.Write(1)
 	}
-	view := f.Look(ctx, []string{endpoint})
-	is, ok := view.Status[endpoint]
+	view := f.Observe(ctx, []string{endpoint})
+	st, ok := view.Status[endpoint]
 	if !ok {
 		return nil, view.Errs[endpoint]
 	}
 	return &pb.StatusResponse{
-		Header: &pb.ResponseHeader{ClusterId: is.ClusterID, MemberId: uint64(is.ID), Revision: is.Revision},
-		Leader: uint64(is.Leader), IsLearner: is.Learner, RaftIndex: is.RaftIndex, RaftAppliedIndex: is.AppliedIndex, RaftTerm: is.RaftTerm,
-		DbSize: is.DBSizeBytes, DbSizeInUse: is.DBUsedBytes, DbSizeQuota: is.QuotaBytes,
-	}, grpc.SetHeader(ctx, metadata.Pairs("metastore-version", is.Version))
+		Header: &pb.ResponseHeader{ClusterId: st.ClusterID, MemberId: uint64(st.ID), Revision: st.Revision},
+		Leader: uint64(st.Leader), IsLearner: st.Learner, RaftIndex: st.RaftIndex, RaftAppliedIndex: st.AppliedIndex, RaftTerm: st.RaftTerm,
+		DbSize: st.DBSizeBytes, DbSizeInUse: st.DBUsedBytes, DbSizeQuota: st.QuotaBytes,
+	}, grpc.SetHeader(ctx, metadata.Pairs("metastore-version", st.Version))
 }
 
 func (s *etcdServices) MemberList(ctx context.Context, _ *pb.MemberListRequest) (*pb.MemberListResponse, error) {
@@ -133,7 +133,7 @@ func (s *etcdServices) MemberList(ctx context.Context, _ *pb.MemberListRequest) 
 	if err != nil {
 		return nil, err
 	}
-	view := f.Look(ctx, []string{endpoint})
+	view := f.Observe(ctx, []string{endpoint})
 	r := &pb.MemberListResponse{Header: &pb.ResponseHeader{ClusterId: view.ClusterID}}
 	for _, m := range view.Members {
 		r.Members = append(r.Members, &pb.Member{ID: uint64(m.ID), Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs, IsLearner: m.Learner})

@@ -3,13 +3,13 @@ package membertest
 import "metastore.io/metastore/operator/member"
 
 // preRestoreState holds the data that a restore has replaced.
-type before struct {
+type preRestoreState struct {
 	clusterID uint64
 	committed uint64
 	members   map[member.ID]*member.Member
 	disk      member.ID
 	token     string
-	users     users
+	users     authState
 }
 
 // Restore simulates a restore to a volume, which then holds the only member of a new cluster with this
@@ -18,11 +18,11 @@ func (f *Fake) Restore(volume, pod, peerURL, token string, revision uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.running) > 0 {
-		f.note("restore %s under %d running members", pod, len(f.running))
+		f.record("restore %s under %d running members", pod, len(f.running))
 	}
-	if f.before[volume] == nil {
-		f.before[volume] = &before{f.clusterID, f.committed, f.members, f.disks[volume], f.tokens[volume], f.users}
-		f.note("restore %s", pod)
+	if f.preRestore[volume] == nil {
+		f.preRestore[volume] = &preRestoreState{f.clusterID, f.committed, f.members, f.disks[volume], f.tokens[volume], f.auth}
+		f.record("restore %s", pod)
 	}
 	f.clusterID++
 	f.members = map[member.ID]*member.Member{}
@@ -35,16 +35,16 @@ func (f *Fake) Restore(volume, pod, peerURL, token string, revision uint64) {
 func (f *Fake) Undo(volume string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	b := f.before[volume]
+	b := f.preRestore[volume]
 	if b == nil {
 		return
 	}
-	delete(f.before, volume)
+	delete(f.preRestore, volume)
 	f.clusterID, f.committed, f.members = b.clusterID, b.committed, b.members
 	f.disks[volume], f.tokens[volume] = b.disk, b.token
-	f.users.enabled, f.users.password = b.users.enabled, b.users.password
+	f.auth.enabled, f.auth.password = b.users.enabled, b.users.password
 	if m := f.members[b.disk]; m != nil { // a new cluster had none
-		f.note("undo %s", m.Name)
+		f.record("undo %s", m.Name)
 	}
 }
 
@@ -52,13 +52,13 @@ func (f *Fake) Undo(volume string) {
 func (f *Fake) Finish(volume string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.before, volume)
-	f.note("finish")
+	delete(f.preRestore, volume)
+	f.record("finish")
 }
 
 // CheckToken compares the token in a member's configuration with the token from the volume's first start, as
 // the server does.
-func (f *Fake) Token(volume, token string) Exit {
+func (f *Fake) CheckToken(volume, token string) ExitCode {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if _, used := f.disks[volume]; !used {

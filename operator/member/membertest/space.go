@@ -48,7 +48,7 @@ func (f *Fake) raise(a member.Alarm) {
 }
 
 // SetQuota sets the quota that the server in a pod has read at startup.
-func (f *Fake) Quota(pod string, bytes int64) {
+func (f *Fake) SetQuota(pod string, bytes int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.space.quotas[f.running[pod]] = bytes
@@ -58,14 +58,14 @@ func (f *Fake) Quota(pod string, bytes int64) {
 func (f *Fake) Compact(context.Context, []string, int64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.may("compact"); err != nil {
+	if err := f.beginChange("compact"); err != nil {
 		return err
 	}
 	f.space.compacted = true
 	for id := range maps.Keys(f.members) {
 		f.space.used[id] = f.space.live
 	}
-	f.note("compact")
+	f.record("compact")
 	return nil
 }
 
@@ -73,15 +73,15 @@ func (f *Fake) Compact(context.Context, []string, int64) error {
 func (f *Fake) Defragment(_ context.Context, endpoint string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.may("defragment"); err != nil {
+	if err := f.beginChange("defragment"); err != nil {
 		return err
 	}
-	id := f.running[host(endpoint)]
+	id := f.running[podFromURL(endpoint)]
 	if f.space.sizes[id] == f.space.used[id] {
 		return nil
 	}
 	f.space.sizes[id] = f.space.used[id]
-	f.note("defragment %s", host(endpoint))
+	f.record("defragment %s", podFromURL(endpoint))
 	return nil
 }
 
@@ -89,11 +89,11 @@ func (f *Fake) Defragment(_ context.Context, endpoint string) error {
 func (f *Fake) Disarm(_ context.Context, _ []string, a member.Alarm) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.may("disarm"); err != nil {
+	if err := f.beginChange("disarm"); err != nil {
 		return err
 	}
 	f.space.alarms = slices.DeleteFunc(f.space.alarms, func(b member.Alarm) bool { return a == b })
-	f.note("disarm %s", a.Type)
+	f.record("disarm %s", a.Type)
 	return nil
 }
 

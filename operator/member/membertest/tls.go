@@ -25,17 +25,17 @@ func (f *Fake) Listen(pod string, plain, secure bool) {
 
 // ReachabilityFailures returns every occasion on which a running member could not reach another at its peer
 // URL.
-func (f *Fake) CutOff() []string {
+func (f *Fake) ReachabilityFailures() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.cutOff)
+	return slices.Clone(f.reachabilityFailures)
 }
 
 // UpdatePeerURL implements member.Client.
 func (f *Fake) UpdatePeerURL(_ context.Context, _ []string, id member.ID, peerURL string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.may("update"); err != nil {
+	if err := f.beginChange("update"); err != nil {
 		return err
 	}
 	m := f.members[id]
@@ -44,13 +44,13 @@ func (f *Fake) UpdatePeerURL(_ context.Context, _ []string, id member.ID, peerUR
 	}
 	m.PeerURLs = []string{peerURL}
 	scheme, _, _ := strings.Cut(peerURL, ":")
-	f.note("update %s %s", host(peerURL), scheme)
-	f.connect()
+	f.record("update %s %s", podFromURL(peerURL), scheme)
+	f.checkReachability()
 	return nil
 }
 
 // checkReachability records which running members cannot reach each other.
-func (f *Fake) connect() {
+func (f *Fake) checkReachability() {
 	for _, m := range f.members {
 		if !f.alive(m) {
 			continue
@@ -59,7 +59,7 @@ func (f *Fake) connect() {
 		for pod, id := range f.running {
 			here := f.port(pod)
 			if id == m.ID && (secure && !here.secure || !secure && !here.plain) || secure && !here.secure {
-				f.cutOff = append(f.cutOff, fmt.Sprintf("%s cannot reach %s", pod, m.PeerURLs[0]))
+				f.reachabilityFailures = append(f.reachabilityFailures, fmt.Sprintf("%s cannot reach %s", pod, m.PeerURLs[0]))
 			}
 		}
 	}

@@ -31,10 +31,10 @@ func (f *Fake) FeatureLevels(context.Context, []string) (member.FeatureLevels, e
 func (f *Fake) FinishUpgrade(context.Context, []string) (uint32, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.may("finish upgrade"); err != nil {
+	if err := f.beginChange("finish upgrade"); err != nil {
 		return 0, err
 	}
 	f.upgradeUnfinished = false
-	f.note("finish upgrade")
+	f.record("finish upgrade")
 	return NewestLevel, nil
 }

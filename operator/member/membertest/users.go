@@ -9,7 +9,7 @@ import (
 )
 
 // authState is the fake's authentication state.
-type users struct {
+type authState struct {
 	enabled  bool
 	password string
 	// offered holds the passwords that the operator knows.
@@ -20,32 +20,32 @@ type users struct {
 func (f *Fake) SignIn(passwords []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.users.offered = passwords
+	f.auth.offered = passwords
 }
 
 // SetAuth changes the authentication state as a client other than the operator would.
-func (f *Fake) SetUsers(enabled bool, password string) {
+func (f *Fake) SetAuth(enabled bool, password string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.users.enabled, f.users.password = enabled, password
+	f.auth.enabled, f.auth.password = enabled, password
 }
 
 // Auth returns whether authentication is enabled, and the root password.
-func (f *Fake) Users() (enabled bool, password string) {
+func (f *Fake) Auth() (enabled bool, password string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.users.enabled, f.users.password
+	return f.auth.enabled, f.auth.password
 }
 
 func (f *Fake) signedIn() bool {
-	return !f.users.enabled || slices.Contains(f.users.offered, f.users.password)
+	return !f.auth.enabled || slices.Contains(f.auth.offered, f.auth.password)
 }
 
 // enforceAuth removes the responses from a view if the members reject the operator's credentials.
-func (f *Fake) guard(v member.View, endpoints []string) member.View {
-	v.Auth = member.Auth{Known: v.ListErr == nil, Enabled: f.users.enabled}
-	if f.users.enabled && f.signedIn() {
-		v.Auth.Password = f.users.password
+func (f *Fake) enforceAuth(v member.View, endpoints []string) member.View {
+	v.Auth = member.Auth{Known: v.ListErr == nil, Enabled: f.auth.enabled}
+	if f.auth.enabled && f.signedIn() {
+		v.Auth.Password = f.auth.password
 	}
 	if f.signedIn() {
 		return v
@@ -59,30 +59,30 @@ func (f *Fake) guard(v member.View, endpoints []string) member.View {
 
 // EnableAuth implements member.Client.
 func (f *Fake) EnableAuth(_ context.Context, _ []string, password string) error {
-	return f.changeUsers("enable auth", users{enabled: true, password: password})
+	return f.changeAuth("enable auth", authState{enabled: true, password: password})
 }
 
 // DisableAuth implements member.Client.
 func (f *Fake) DisableAuth(context.Context, []string) error {
-	return f.changeUsers("disable auth", users{password: f.users.password})
+	return f.changeAuth("disable auth", authState{password: f.auth.password})
 }
 
 // ChangePassword implements member.Client.
 func (f *Fake) ChangePassword(_ context.Context, _ []string, password string) error {
-	return f.changeUsers("change password", users{enabled: true, password: password})
+	return f.changeAuth("change password", authState{enabled: true, password: password})
 }
 
-func (f *Fake) changeUsers(call string, to users) error {
+func (f *Fake) changeAuth(call string, to authState) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.may(call); err != nil {
+	if err := f.beginChange(call); err != nil {
 		return err
 	}
 	if !f.signedIn() {
 		return errors.New("permission denied")
 	}
-	f.note("%s", call)
-	to.offered = f.users.offered
-	f.users = to
+	f.record("%s", call)
+	to.offered = f.auth.offered
+	f.auth = to
 	return nil
 }

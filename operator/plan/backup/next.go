@@ -6,47 +6,47 @@ import (
 )
 
 // Next returns the next step for a MetaStoreBackup.
-func Next(w World) Decision {
+func Next(w State) Decision {
 	switch {
 	case w.Deleting:
-		return deleting(&w)
+		return planDeletion(&w)
 	case w.Outcome != "":
-		return finished(&w)
-	case w.DeleteArtifact && !w.Finalizer:
+		return planFinished(&w)
+	case w.DeleteArtifact && !w.HasFinalizer:
 		return Decision{Action: AddFinalizer, Reason: "ArtifactOwned", Message: "Adding a finalizer, so that the artifact is " +
 			"deleted with the MetaStoreBackup"}
-	case w.Take != nil:
-		return taking(&w)
+	case w.BackupJob != nil:
+		return planRunning(&w)
 	}
-	return starting(&w)
+	return planStart(&w)
 }
 
-func (w *World) due() time.Time { return w.CreatedAt.Add(w.Deadline) }
+func (w *State) deadlineAt() time.Time { return w.CreatedAt.Add(w.Deadline) }
 
-func (w *World) late() string {
+func (w *State) deadlineMessage() string {
 	return fmt.Sprintf("The backup did not finish within activeDeadlineSeconds (%s)", w.Deadline)
 }
 
 // planStart creates the prerequisites of the backup Job, and then the Job.
-func starting(w *World) Decision {
-	if h := w.Hindrance; h != nil {
-		patience := w.Deadline
-		if h.Input {
-			patience = min(patience, w.Limits.Inputs)
+func planStart(w *State) Decision {
+	if h := w.Blocker; h != nil {
+		timeout := w.Deadline
+		if h.NeedsUser {
+			timeout = min(timeout, w.Limits.MissingInputTimeout)
 		}
-		until := w.CreatedAt.Add(patience)
+		until := w.CreatedAt.Add(timeout)
 		if !w.Now.Before(until) {
-			return failed(h.Reason, "%s; gave up after waiting %s", h.Message, patience)
+			return failed(h.Reason, "%s; gave up after waiting %s", h.Message, timeout)
 		}
-		return Decision{Reason: h.Reason, Message: h.Message, Warning: h.Input, Wake: until}
+		return Decision{Reason: h.Reason, Message: h.Message, Warning: h.NeedsUser, RequeueAt: until}
 	}
 	switch {
-	case !w.Now.Before(w.due()):
-		return failed("DeadlineExceeded", "%s", w.late())
-	case w.ClaimMissing:
-		return Decision{Action: CreateClaim, Reason: "ClaimMissing", Message: "Creating the destination PVC"}
+	case !w.Now.Before(w.deadlineAt()):
+		return failed("DeadlineExceeded", "%s", w.deadlineMessage())
+	case w.PVCMissing:
+		return Decision{Action: CreatePVC, Reason: "ClaimMissing", Message: "Creating the destination PVC"}
 	}
-	return Decision{Action: CreateTake, Reason: "Started", Message: "Starting the backup Job"}
+	return Decision{Action: StartBackupJob, Reason: "Started", Message: "Starting the backup Job"}
 }
 
 // planRunning evaluates the Job that writes the artifact.
@@ -54,15 +54,15 @@ func starting(w *World) Decision {
 // Kubernetes may retry a Job whose first attempt succeeded, if it did not observe that attempt's exit. The
 // retry then finds that the artifact exists. Older operators stored all backups with the same name under the
 // same path; under such a path, an artifact that predates this backup belongs to another backup.
-func taking(w *World) Decision {
-	j, r := w.Take, w.Take.Result
+func planRunning(w *State) Decision {
+	j, r := w.BackupJob, w.BackupJob.Result
 	switch {
-	case r != nil && r.Reason == ReasonAlreadyExists && r.Manifest != nil && (w.OwnPlace || !r.CreatedAt.Before(w.CreatedAt)),
+	case r != nil && r.Reason == ReasonAlreadyExists && r.Manifest != nil && (w.UniquePath || !r.CreatedAt.Before(w.CreatedAt)),
 		r != nil && r.OK && r.Manifest != nil:
-		if r.Manifest.RaftIndex < w.AppliedBefore { // older servers also take backups from lagging followers
+		if r.Manifest.RaftIndex < w.AppliedIndexAtStart { // older servers also take backups from lagging followers
 			return failed("Behind", "The backup is missing writes that were acknowledged before it started: it ends at Raft index %d, "+
 				"but the cluster had applied index %d; take another backup",
-				r.Manifest.RaftIndex, w.AppliedBefore)
+				r.Manifest.RaftIndex, w.AppliedIndexAtStart)
 		}
 		return Decision{
 			Outcome: Complete, Reason: string(Complete), Manifest: r.Manifest,
@@ -70,27 +70,27 @@ func taking(w *World) Decision {
 		}
 	case r != nil && r.Reason == ReasonAlreadyExists:
 		return failed(r.Reason, "%s; use another backup name, or delete the existing artifact", r.Message)
-	case r.permanent():
+	case r.isPermanentFailure():
 		return failed(r.Reason, "%s", r.Message)
 	case j.Terminating:
 		return Decision{Reason: "JobDeleted", Message: "The backup Job is being deleted and will be recreated"}
 	case j.Complete:
-		return Decision{Action: DropTake, Reason: "ResultLost", Message: "The backup Job completed, but its pod and result are " +
+		return Decision{Action: RemoveBackupJob, Reason: "ResultLost", Message: "The backup Job completed, but its pod and result are " +
 			"gone; running it again to get the result"}
 	case j.Failed:
 		return w.jobFailed()
-	case !w.Now.Before(w.due().Add(w.Limits.Overtime)):
-		return failed("DeadlineExceeded", "%s", w.because(w.late()))
+	case !w.Now.Before(w.deadlineAt().Add(w.Limits.DeadlineGrace)):
+		return failed("DeadlineExceeded", "%s", w.withLastError(w.deadlineMessage()))
 	}
-	return w.attempt()
+	return w.jobProgress()
 }
 
 // jobProgress reports the progress of the running backup Job.
-func (w *World) attempt() Decision {
-	d := Decision{Reason: "Running", Message: "The backup Job is running", Wake: w.due().Add(w.Limits.Overtime)}
-	switch j := w.Take; {
-	case j.Trouble != "":
-		d.Reason, d.Message, d.Warning = j.TroubleReason, j.Trouble, true
+func (w *State) jobProgress() Decision {
+	d := Decision{Reason: "Running", Message: "The backup Job is running", RequeueAt: w.deadlineAt().Add(w.Limits.DeadlineGrace)}
+	switch j := w.BackupJob; {
+	case j.PodProblem != "":
+		d.Reason, d.Message, d.Warning = j.PodProblemReason, j.PodProblem, true
 	case j.Result != nil:
 		d.Reason, d.Message, d.Warning = "Retrying", fmt.Sprintf("%s: %s; retrying", j.Result.Reason, j.Result.Message), true
 	}
@@ -98,28 +98,28 @@ func (w *World) attempt() Decision {
 }
 
 // jobFailed reports a Job that has exhausted its retries or its deadline.
-func (w *World) jobFailed() Decision {
-	j := w.Take
+func (w *State) jobFailed() Decision {
+	j := w.BackupJob
 	switch {
 	case j.FailedReason == "DeadlineExceeded":
-		return failed("DeadlineExceeded", "%s", w.because(w.late()))
+		return failed("DeadlineExceeded", "%s", w.withLastError(w.deadlineMessage()))
 	case j.Result != nil:
 		return failed(j.Result.Reason, "%s", j.Result.Message)
-	case j.Trouble != "":
-		return failed(j.TroubleReason, "%s", j.Trouble)
+	case j.PodProblem != "":
+		return failed(j.PodProblemReason, "%s", j.PodProblem)
 	}
 	return failed("JobFailed", "The backup Job failed (%s), and none of its pods reported a result", j.FailedReason)
 }
 
 // withLastError appends the Job's last known problem to a message.
-func (w *World) because(sentence string) string {
-	switch j := w.Take; {
-	case j.Trouble != "":
-		return sentence + "; " + j.Trouble
+func (w *State) withLastError(message string) string {
+	switch j := w.BackupJob; {
+	case j.PodProblem != "":
+		return message + "; " + j.PodProblem
 	case j.Result != nil && j.Result.Message != "":
-		return sentence + "; last attempt: " + j.Result.Message
+		return message + "; last attempt: " + j.Result.Message
 	}
-	return sentence
+	return message
 }
 
 func failed(reason, format string, args ...any) Decision {
@@ -128,17 +128,17 @@ func failed(reason, format string, args ...any) Decision {
 
 // planFinished cleans up after a backup has finished. The Job of a failed backup is kept so that its logs can
 // be read, unless the Job would keep retrying.
-func finished(w *World) Decision {
-	if j := w.Take; j != nil && !j.Terminating && (w.Outcome == Complete || !j.ended()) {
-		return Decision{Action: DropTake, Reason: string(w.Outcome), Message: "Deleting the backup Job, which is no longer needed"}
+func planFinished(w *State) Decision {
+	if j := w.BackupJob; j != nil && !j.Terminating && (w.Outcome == Complete || !j.finished()) {
+		return Decision{Action: RemoveBackupJob, Reason: string(w.Outcome), Message: "Deleting the backup Job, which is no longer needed"}
 	}
 	switch {
 	case w.TTL == nil:
 		return Decision{}
 	case !w.expired(w.Now):
-		return Decision{Wake: w.expiry()}
+		return Decision{RequeueAt: w.expiry()}
 	case w.InUse:
-		return Decision{Wake: w.Now.Add(time.Minute)}
+		return Decision{RequeueAt: w.Now.Add(time.Minute)}
 	}
 	return Decision{Action: DeleteBackup, Reason: "TTLExpired", Message: fmt.Sprintf("Deleting the backup, which finished more than %s ago", *w.TTL)}
 }
@@ -148,13 +148,13 @@ func finished(w *World) Decision {
 const clockSkew = time.Minute
 
 // expired reports whether the backup has finished and its TTL has expired at the given time.
-func (w *World) expired(at time.Time) bool {
+func (w *State) expired(at time.Time) bool {
 	return w.TTL != nil && w.Outcome != "" && !at.Before(w.expiry())
 }
 
 // expiry returns when the TTL expires. FinishedAt comes from the operator's clock, which may have been far
 // behind. CreatedAt comes from the API server, and is a lower bound for the finish time.
-func (w *World) expiry() time.Time {
+func (w *State) expiry() time.Time {
 	from := w.FinishedAt
 	if from.Before(w.CreatedAt) {
 		from = w.CreatedAt
@@ -169,57 +169,57 @@ func (w *World) expiry() time.Time {
 // Deleting all backups, or their CRD, must not destroy the last copy of the data. So the artifact is deleted
 // only if another backup of the same cluster or keyspace remains, as retention ensures, or if its own TTL has
 // expired. An incomplete backup does not count as a copy.
-func deleting(w *World) Decision {
-	switch j := w.Take; {
-	case !w.Finalizer:
+func planDeletion(w *State) Decision {
+	switch j := w.BackupJob; {
+	case !w.HasFinalizer:
 		return Decision{Reason: "Deleting", Message: "The backup is being deleted"}
 	case w.Outcome != Complete && j != nil && (j.Result == nil || !j.Result.OK):
-		return w.stopping()
-	case w.Outcome != Complete && j == nil && !w.Leftovers:
-		return Decision{Action: DropFinalizer, Reason: "NothingStored", Message: "This backup has no artifact to delete"}
-	case w.ClaimGone:
-		return Decision{Action: DropFinalizer, Reason: "ClaimGone", Message: "The destination PVC no longer exists, so there is no artifact to delete"}
-	case w.Delete != nil:
-		return w.deletion()
-	case !w.deletionHasTime():
+		return w.stopBackupJob()
+	case w.Outcome != Complete && j == nil && !w.MayHavePartialOutput:
+		return Decision{Action: RemoveFinalizer, Reason: "NothingStored", Message: "This backup has no artifact to delete"}
+	case w.PVCGone:
+		return Decision{Action: RemoveFinalizer, Reason: "ClaimGone", Message: "The destination PVC no longer exists, so there is no artifact to delete"}
+	case w.DeleteJob != nil:
+		return w.checkDeleteJob()
+	case !w.withinDeletionTimeout():
 		return w.leaveArtifact("the deletion timed out before its Job could be created")
-	case w.Foreign:
+	case w.MaybeForeign:
 		return Decision{
-			Action: DropFinalizer, Reason: "ArtifactLeft", Warning: true,
+			Action: RemoveFinalizer, Reason: "ArtifactLeft", Warning: true,
 			Message: "Keeping the artifact, because it is not from the current cluster and may belong to another cluster with the same " +
 				"name; delete it with metastore backup delete",
 		}
-	case w.Leftovers, w.expired(w.DeletingAt.Add(clockSkew)):
-	case w.Now.Before(w.DeletingAt.Add(w.Limits.Together)):
-		return Decision{Reason: "DeletingArtifact", Message: "Waiting to see whether another backup remains before deleting the artifact", Wake: w.DeletingAt.Add(w.Limits.Together)}
-	case !w.OtherStays:
+	case w.MayHavePartialOutput, w.expired(w.DeletingAt.Add(clockSkew)):
+	case w.Now.Before(w.DeletingAt.Add(w.Limits.BulkDeleteWindow)):
+		return Decision{Reason: "DeletingArtifact", Message: "Waiting to see whether another backup remains before deleting the artifact", RequeueAt: w.DeletingAt.Add(w.Limits.BulkDeleteWindow)}
+	case !w.OtherBackupRemains:
 		return Decision{
-			Action: DropFinalizer, Reason: "ArtifactLeft", Warning: true,
+			Action: RemoveFinalizer, Reason: "ArtifactLeft", Warning: true,
 			Message: "Keeping the artifact, because its cluster or keyspace has no other complete backup; delete it with metastore backup delete",
 		}
 	}
-	return Decision{Action: CreateDelete, Reason: "DeletingArtifact", Message: "Deleting the artifact"}
+	return Decision{Action: StartDeleteJob, Reason: "DeletingArtifact", Message: "Deleting the artifact"}
 }
 
 // stopBackupJob deletes the backup Job. If the pod's node is unresponsive and the deletion times out, the
 // finalizer is removed anyway.
-func (w *World) stopping() Decision {
+func (w *State) stopBackupJob() Decision {
 	switch {
-	case !w.deletionHasTime():
-		return Decision{Action: DropFinalizer, Reason: "JobStopping", Warning: true, Message: "The backup Job did not stop in time; its partial " +
+	case !w.withinDeletionTimeout():
+		return Decision{Action: RemoveFinalizer, Reason: "JobStopping", Warning: true, Message: "The backup Job did not stop in time; its partial " +
 			"output may remain in the destination"}
-	case !w.Take.Terminating:
-		return Decision{Action: DropTake, Reason: "Deleting", Message: "Stopping the backup Job, because the backup is being deleted"}
+	case !w.BackupJob.Terminating:
+		return Decision{Action: RemoveBackupJob, Reason: "Deleting", Message: "Stopping the backup Job, because the backup is being deleted"}
 	}
 	return w.awaitDeletion("Waiting for the backup Job to stop")
 }
 
-func (w *World) deletion() Decision {
-	switch j := w.Delete; {
+func (w *State) checkDeleteJob() Decision {
+	switch j := w.DeleteJob; {
 	case j.Result != nil && (j.Result.OK || j.Result.Reason == ReasonNotFound), j.Complete:
-		return Decision{Action: DropFinalizer, Reason: "ArtifactDeleted", Message: "Deleted the artifact"}
-	case j.Failed || j.Result.permanent() || !w.deletionHasTime():
-		why := j.Trouble
+		return Decision{Action: RemoveFinalizer, Reason: "ArtifactDeleted", Message: "Deleted the artifact"}
+	case j.Failed || j.Result.isPermanentFailure() || !w.withinDeletionTimeout():
+		why := j.PodProblem
 		if j.Result != nil {
 			why = j.Result.Message
 		}
@@ -227,8 +227,8 @@ func (w *World) deletion() Decision {
 			why = "the Job failed: " + j.FailedReason
 		}
 		return w.leaveArtifact(why)
-	case j.Trouble != "":
-		return w.awaitDeletion(j.Trouble)
+	case j.PodProblem != "":
+		return w.awaitDeletion(j.PodProblem)
 	case j.Result != nil:
 		return w.awaitDeletion(j.Result.Message)
 	}
@@ -236,17 +236,19 @@ func (w *World) deletion() Decision {
 }
 
 // withinDeletionTimeout reports whether the deletion has not timed out yet.
-func (w *World) deletionHasTime() bool { return w.Now.Before(w.DeletingAt.Add(w.Limits.Deletion)) }
+func (w *State) withinDeletionTimeout() bool {
+	return w.Now.Before(w.DeletingAt.Add(w.Limits.DeletionTimeout))
+}
 
-func (w *World) awaitDeletion(why string) Decision {
-	return Decision{Reason: "DeletingArtifact", Message: why, Wake: w.DeletingAt.Add(w.Limits.Deletion)}
+func (w *State) awaitDeletion(why string) Decision {
+	return Decision{Reason: "DeletingArtifact", Message: why, RequeueAt: w.DeletingAt.Add(w.Limits.DeletionTimeout)}
 }
 
 // leaveArtifact removes the finalizer without deleting the artifact. A destination that is permanently gone
 // must not block the deletion of a namespace.
-func (w *World) leaveArtifact(why string) Decision {
+func (w *State) leaveArtifact(why string) Decision {
 	return Decision{
-		Action: DropFinalizer, Reason: "ArtifactLeft", Warning: true,
+		Action: RemoveFinalizer, Reason: "ArtifactLeft", Warning: true,
 		Message: "The artifact could not be deleted and remains in the destination: " + why,
 	}
 }

@@ -19,8 +19,8 @@ const (
 )
 
 // stateAtAge returns the state of a backup that was created the given time ago.
-func world(age time.Duration) World {
-	return World{Now: epoch.Add(age), CreatedAt: epoch, Deadline: time.Hour, Limits: DefaultLimits()}
+func stateAtAge(age time.Duration) State {
+	return State{Now: epoch.Add(age), CreatedAt: epoch, Deadline: time.Hour, Limits: DefaultLimits()}
 }
 
 func job(change ...func(*Job)) *Job {
@@ -31,7 +31,7 @@ func job(change ...func(*Job)) *Job {
 	return j
 }
 
-func said(message string) func(*Job) {
+func withResult(message string) func(*Job) {
 	r, err := ParseResult(message)
 	if err != nil {
 		panic(err)
@@ -39,20 +39,20 @@ func said(message string) func(*Job) {
 	return func(j *Job) { j.Result = r }
 }
 
-func refused(reason string) func(*Job) {
-	return said(`{"ok":false,"reason":"` + reason + `","message":"it is so"}`)
+func withFailure(reason string) func(*Job) {
+	return withResult(`{"ok":false,"reason":"` + reason + `","message":"it is so"}`)
 }
 
-func gaveUp(reason string) func(*Job) {
+func withJobFailed(reason string) func(*Job) {
 	return func(j *Job) { j.Failed, j.FailedReason = true, reason }
 }
 
-func complete(j *Job)    { j.Complete = true }
-func terminating(j *Job) { j.Terminating = true }
-func stuck(j *Job)       { j.TroubleReason, j.Trouble = "Unschedulable", "no node has room" }
+func complete(j *Job)      { j.Complete = true }
+func terminating(j *Job)   { j.Terminating = true }
+func unschedulable(j *Job) { j.PodProblemReason, j.PodProblem = "Unschedulable", "no node has room" }
 
 // formatDecision renders a decision in the notation of the test cases.
-func told(w World, d Decision) string {
+func formatDecision(w State, d Decision) string {
 	out := []string{}
 	for _, part := range []string{string(d.Action), string(d.Outcome), d.Reason} {
 		if part != "" {
@@ -62,63 +62,65 @@ func told(w World, d Decision) string {
 	if d.Warning {
 		out = append(out, "!")
 	}
-	if !d.Wake.IsZero() {
-		out = append(out, "wake "+d.Wake.Sub(w.Now).String())
+	if !d.RequeueAt.IsZero() {
+		out = append(out, "wake "+d.RequeueAt.Sub(w.Now).String())
 	}
 	return strings.Join(out, " ")
 }
 
 func TestNext(t *testing.T) {
-	missing := &Hindrance{Reason: "SecretMissing", Message: "Secret a does not exist", Input: true}
-	quorum := &Hindrance{Reason: "ClusterNotAvailable", Message: "no member answers"}
+	missing := &Blocker{Reason: "SecretMissing", Message: "Secret a does not exist", NeedsUser: true}
+	quorum := &Blocker{Reason: "ClusterNotAvailable", Message: "no member answers"}
 	ttl := 10 * time.Minute
 	for _, tc := range []struct {
 		name string
 		age  time.Duration
-		set  func(*World)
+		set  func(*State)
 		want string
 		says string
 	}{
 		{"begins", 0, nil, "CreateTake Started", ""},
-		{"makes its claim", 0, func(w *World) { w.ClaimMissing = true }, "CreateClaim ClaimMissing", ""},
-		{"is to own its artifact", 0, func(w *World) { w.DeleteArtifact = true }, "AddFinalizer ArtifactOwned", ""},
-		{"owns its artifact", 0, func(w *World) { w.DeleteArtifact, w.Finalizer = true, true }, "CreateTake Started", ""},
-		{"waits for what is missing", time.Minute, func(w *World) { w.Hindrance = missing }, "SecretMissing ! wake 4m0s", "Secret a does not exist"},
-		{"but not for ever", 5 * time.Minute, func(w *World) { w.Hindrance = missing }, "Failed SecretMissing !", "Secret a does not exist; gave up after waiting 5m0s"},
-		{"nor beyond its deadline", time.Minute, func(w *World) { w.Hindrance, w.Deadline = missing, time.Minute }, "Failed SecretMissing !", ""},
-		{"waits longer for what may pass", 6 * time.Minute, func(w *World) { w.Hindrance = quorum }, "ClusterNotAvailable wake 54m0s", ""},
-		{"until its deadline", time.Hour, func(w *World) { w.Hindrance = quorum }, "Failed ClusterNotAvailable !", ""},
+		{"makes its claim", 0, func(w *State) { w.PVCMissing = true }, "CreateClaim ClaimMissing", ""},
+		{"is to own its artifact", 0, func(w *State) { w.DeleteArtifact = true }, "AddFinalizer ArtifactOwned", ""},
+		{"owns its artifact", 0, func(w *State) { w.DeleteArtifact, w.HasFinalizer = true, true }, "CreateTake Started", ""},
+		{"waits for what is missing", time.Minute, func(w *State) { w.Blocker = missing }, "SecretMissing ! wake 4m0s", "Secret a does not exist"},
+		{"but not for ever", 5 * time.Minute, func(w *State) { w.Blocker = missing }, "Failed SecretMissing !", "Secret a does not exist; gave up after waiting 5m0s"},
+		{"nor beyond its deadline", time.Minute, func(w *State) { w.Blocker, w.Deadline = missing, time.Minute }, "Failed SecretMissing !", ""},
+		{"waits longer for what may pass", 6 * time.Minute, func(w *State) { w.Blocker = quorum }, "ClusterNotAvailable wake 54m0s", ""},
+		{"until its deadline", time.Hour, func(w *State) { w.Blocker = quorum }, "Failed ClusterNotAvailable !", ""},
 		{"is too late to begin", time.Hour, nil, "Failed DeadlineExceeded !", ""},
 
-		{"runs", time.Minute, func(w *World) { w.Take = job() }, "Running wake 1h0m0s", ""},
-		{"cannot run", time.Minute, func(w *World) { w.Take = job(stuck) }, "Unschedulable ! wake 1h0m0s", "no node has room"},
-		{"is complete", time.Minute, func(w *World) { w.Take = job(said(goodResult)) }, "Complete Complete", "3 keys at revision 7, 99 bytes"},
-		{"is complete by an attempt that nobody saw end", time.Minute, func(w *World) { w.Take = job(said(ownResult)) }, "Complete Complete", ""},
-		{"lacks what was acknowledged before it", time.Minute, func(w *World) { w.Take, w.AppliedBefore = job(said(lateResult)), 303 }, "Failed Behind !", "ends at Raft index 2, but the cluster had applied index 303"},
-		{"is complete by such an attempt, on a node whose clock is behind", time.Minute, func(w *World) { w.Take, w.OwnPlace = job(said(olderResult)), true }, "Complete Complete", ""},
-		{"has the name of another", time.Minute, func(w *World) { w.Take = job(said(olderResult)) }, "Failed AlreadyExists !", "there is a backup; use another backup name"},
-		{"has the name of something else", time.Minute, func(w *World) { w.Take = job(said(otherThing)) }, "Failed AlreadyExists !", ""},
-		{"has lost its result", time.Minute, func(w *World) { w.Take = job(complete) }, "DropTake ResultLost", ""},
-		{"waits for its lost Job to go", time.Minute, func(w *World) { w.Take = job(complete, terminating) }, "JobDeleted", ""},
-		{"tries again", time.Minute, func(w *World) { w.Take = job(refused("DestinationFull")) }, "Retrying ! wake 1h0m0s", "DestinationFull: it is so; retrying"},
-		{"has tried often enough", time.Minute, func(w *World) { w.Take = job(refused("DestinationFull"), gaveUp("BackoffLimitExceeded")) }, "Failed DestinationFull !", "it is so"},
-		{"knows what no second try mends", time.Minute, func(w *World) { w.Take = job(refused("DestinationReadOnly")) }, "Failed DestinationReadOnly !", "it is so"},
-		{"took too long", time.Hour, func(w *World) { w.Take = job(gaveUp("DeadlineExceeded"), stuck) }, "Failed DeadlineExceeded !", "(1h0m0s); no node has room"},
-		{"took too long, and nobody says so", 62 * time.Minute, func(w *World) { w.Take = job(refused("Unreachable")) }, "Failed DeadlineExceeded !", "(1h0m0s); last attempt: it is so"},
-		{"has lost its pods", time.Minute, func(w *World) { w.Take = job(gaveUp("BackoffLimitExceeded")) }, "Failed JobFailed !", "The backup Job failed (BackoffLimitExceeded)"},
-		{"failed where it could not run", time.Minute, func(w *World) { w.Take = job(gaveUp("BackoffLimitExceeded"), stuck) }, "Failed Unschedulable !", ""},
+		{"runs", time.Minute, func(w *State) { w.BackupJob = job() }, "Running wake 1h0m0s", ""},
+		{"cannot run", time.Minute, func(w *State) { w.BackupJob = job(unschedulable) }, "Unschedulable ! wake 1h0m0s", "no node has room"},
+		{"is complete", time.Minute, func(w *State) { w.BackupJob = job(withResult(goodResult)) }, "Complete Complete", "3 keys at revision 7, 99 bytes"},
+		{"is complete by an attempt that nobody saw end", time.Minute, func(w *State) { w.BackupJob = job(withResult(ownResult)) }, "Complete Complete", ""},
+		{"lacks what was acknowledged before it", time.Minute, func(w *State) { w.BackupJob, w.AppliedIndexAtStart = job(withResult(lateResult)), 303 }, "Failed Behind !", "ends at Raft index 2, but the cluster had applied index 303"},
+		{"is complete by such an attempt, on a node whose clock is behind", time.Minute, func(w *State) { w.BackupJob, w.UniquePath = job(withResult(olderResult)), true }, "Complete Complete", ""},
+		{"has the name of another", time.Minute, func(w *State) { w.BackupJob = job(withResult(olderResult)) }, "Failed AlreadyExists !", "there is a backup; use another backup name"},
+		{"has the name of something else", time.Minute, func(w *State) { w.BackupJob = job(withResult(otherThing)) }, "Failed AlreadyExists !", ""},
+		{"has lost its result", time.Minute, func(w *State) { w.BackupJob = job(complete) }, "DropTake ResultLost", ""},
+		{"waits for its lost Job to go", time.Minute, func(w *State) { w.BackupJob = job(complete, terminating) }, "JobDeleted", ""},
+		{"tries again", time.Minute, func(w *State) { w.BackupJob = job(withFailure("DestinationFull")) }, "Retrying ! wake 1h0m0s", "DestinationFull: it is so; retrying"},
+		{"has tried often enough", time.Minute, func(w *State) {
+			w.BackupJob = job(withFailure("DestinationFull"), withJobFailed("BackoffLimitExceeded"))
+		}, "Failed DestinationFull !", "it is so"},
+		{"knows what no second try mends", time.Minute, func(w *State) { w.BackupJob = job(withFailure("DestinationReadOnly")) }, "Failed DestinationReadOnly !", "it is so"},
+		{"took too long", time.Hour, func(w *State) { w.BackupJob = job(withJobFailed("DeadlineExceeded"), unschedulable) }, "Failed DeadlineExceeded !", "(1h0m0s); no node has room"},
+		{"took too long, and nobody says so", 62 * time.Minute, func(w *State) { w.BackupJob = job(withFailure("Unreachable")) }, "Failed DeadlineExceeded !", "(1h0m0s); last attempt: it is so"},
+		{"has lost its pods", time.Minute, func(w *State) { w.BackupJob = job(withJobFailed("BackoffLimitExceeded")) }, "Failed JobFailed !", "The backup Job failed (BackoffLimitExceeded)"},
+		{"failed where it could not run", time.Minute, func(w *State) { w.BackupJob = job(withJobFailed("BackoffLimitExceeded"), unschedulable) }, "Failed Unschedulable !", ""},
 
-		{"clears up", time.Minute, func(w *World) { w.Outcome, w.Take = Complete, job(complete) }, "DropTake Complete", ""},
-		{"keeps what a failed one logged", time.Minute, func(w *World) { w.Outcome, w.Take = Failed, job(gaveUp("x")) }, "", ""},
-		{"stops what would try again", time.Minute, func(w *World) { w.Outcome, w.Take = Failed, job() }, "DropTake Failed", ""},
-		{"stays", time.Hour, func(w *World) { w.Outcome = Complete }, "", ""},
-		{"stays for its time", time.Minute, func(w *World) { w.Outcome, w.FinishedAt, w.TTL = Complete, epoch, &ttl }, "wake 9m0s", ""},
-		{"stays for its time if the clock was behind when it ended", time.Minute, func(w *World) { w.Outcome, w.FinishedAt, w.TTL = Complete, epoch.Add(-24*time.Hour), &ttl }, "wake 9m0s", ""},
-		{"stays while it is restored", 10 * time.Minute, func(w *World) { w.Outcome, w.FinishedAt, w.TTL, w.InUse = Complete, epoch, &ttl, true }, "wake 1m0s", ""},
-		{"goes after its time", 10 * time.Minute, func(w *World) { w.Outcome, w.FinishedAt, w.TTL = Failed, epoch, &ttl }, "DeleteBackup TTLExpired", ""},
+		{"clears up", time.Minute, func(w *State) { w.Outcome, w.BackupJob = Complete, job(complete) }, "DropTake Complete", ""},
+		{"keeps what a failed one logged", time.Minute, func(w *State) { w.Outcome, w.BackupJob = Failed, job(withJobFailed("x")) }, "", ""},
+		{"stops what would try again", time.Minute, func(w *State) { w.Outcome, w.BackupJob = Failed, job() }, "DropTake Failed", ""},
+		{"stays", time.Hour, func(w *State) { w.Outcome = Complete }, "", ""},
+		{"stays for its time", time.Minute, func(w *State) { w.Outcome, w.FinishedAt, w.TTL = Complete, epoch, &ttl }, "wake 9m0s", ""},
+		{"stays for its time if the clock was behind when it ended", time.Minute, func(w *State) { w.Outcome, w.FinishedAt, w.TTL = Complete, epoch.Add(-24*time.Hour), &ttl }, "wake 9m0s", ""},
+		{"stays while it is restored", 10 * time.Minute, func(w *State) { w.Outcome, w.FinishedAt, w.TTL, w.InUse = Complete, epoch, &ttl, true }, "wake 1m0s", ""},
+		{"goes after its time", 10 * time.Minute, func(w *State) { w.Outcome, w.FinishedAt, w.TTL = Failed, epoch, &ttl }, "DeleteBackup TTLExpired", ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			w := world(tc.age)
+			w := stateAtAge(tc.age)
 			if tc.set != nil {
 				tc.set(&w)
 			}
@@ -127,60 +129,65 @@ func TestNext(t *testing.T) {
 	}
 }
 
-func TestNextOfDeletion(t *testing.T) {
-	done := func(w *World) { w.Outcome = Complete }
-	failed := func(w *World) { w.Outcome, w.Leftovers = Failed, true }
+func TestNextDuringDeletion(t *testing.T) {
+	done := func(w *State) { w.Outcome = Complete }
+	failed := func(w *State) { w.Outcome, w.MayHavePartialOutput = Failed, true }
 	ttl := 10 * time.Minute
 	for _, tc := range []struct {
 		name string
 		age  time.Duration
-		set  func(*World)
+		set  func(*State)
 		want string
 		says string
 	}{
-		{"without an artifact of its own", 0, func(w *World) { w.Finalizer = false }, "Deleting", ""},
+		{"without an artifact of its own", 0, func(w *State) { w.HasFinalizer = false }, "Deleting", ""},
 		{"before anything was stored", 0, nil, "DropFinalizer NothingStored", ""},
-		{"of a failed one leaves what another has stored", 0, func(w *World) { w.Outcome, w.Take = Failed, job(said(olderResult), gaveUp("x"), terminating) }, "DeletingArtifact wake 15m0s", ""},
-		{"of a failed one stops its Job", 0, func(w *World) { failed(w); w.Take = job(gaveUp("x")) }, "DropTake Deleting", ""},
-		{"of a failed one removes what a killed try may have left", 0, func(w *World) { failed(w); w.OtherStays = false }, "CreateDelete DeletingArtifact", ""},
-		{"of a failed one that is complete all the same", time.Minute, func(w *World) { failed(w); w.Delete = job(refused(ReasonAlreadyExists)) }, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
-		{"of a failed one is done", time.Minute, func(w *World) { failed(w); w.Delete = job(complete) }, "DropFinalizer ArtifactDeleted", ""},
-		{"of a failed one whose storage is gone", 15 * time.Minute, func(w *World) { failed(w); w.Delete = job(refused("Unreachable")) }, "DropFinalizer ArtifactLeft !", "could not be deleted"},
-		{"stops the Job", 0, func(w *World) { w.Take = job() }, "DropTake Deleting", ""},
-		{"waits for it to stop", time.Minute, func(w *World) { w.Take = job(terminating) }, "DeletingArtifact wake 14m0s", "Waiting for the backup Job to stop"},
-		{"but not for ever", 15 * time.Minute, func(w *World) { w.Take = job(terminating) }, "DropFinalizer JobStopping !", ""},
-		{"just when it was complete", time.Minute, func(w *World) { w.Take = job(said(goodResult)) }, "CreateDelete DeletingArtifact", ""},
+		{"of a failed one leaves what another has stored", 0, func(w *State) {
+			w.Outcome, w.BackupJob = Failed, job(withResult(olderResult), withJobFailed("x"), terminating)
+		}, "DeletingArtifact wake 15m0s", ""},
+		{"of a failed one stops its Job", 0, func(w *State) { failed(w); w.BackupJob = job(withJobFailed("x")) }, "DropTake Deleting", ""},
+		{"of a failed one removes what a killed try may have left", 0, func(w *State) { failed(w); w.OtherBackupRemains = false }, "CreateDelete DeletingArtifact", ""},
+		{"of a failed one that is complete all the same", time.Minute, func(w *State) { failed(w); w.DeleteJob = job(withFailure(ReasonAlreadyExists)) }, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
+		{"of a failed one is done", time.Minute, func(w *State) { failed(w); w.DeleteJob = job(complete) }, "DropFinalizer ArtifactDeleted", ""},
+		{"of a failed one whose storage is gone", 15 * time.Minute, func(w *State) { failed(w); w.DeleteJob = job(withFailure("Unreachable")) }, "DropFinalizer ArtifactLeft !", "could not be deleted"},
+		{"stops the Job", 0, func(w *State) { w.BackupJob = job() }, "DropTake Deleting", ""},
+		{"waits for it to stop", time.Minute, func(w *State) { w.BackupJob = job(terminating) }, "DeletingArtifact wake 14m0s", "Waiting for the backup Job to stop"},
+		{"but not for ever", 15 * time.Minute, func(w *State) { w.BackupJob = job(terminating) }, "DropFinalizer JobStopping !", ""},
+		{"just when it was complete", time.Minute, func(w *State) { w.BackupJob = job(withResult(goodResult)) }, "CreateDelete DeletingArtifact", ""},
 		{"of a complete one", 10 * time.Second, done, "CreateDelete DeletingArtifact", ""},
 		{"waits for others that are deleted by the same command", time.Second, done, "DeletingArtifact wake 9s", ""},
-		{"of all leaves their artifacts", time.Minute, func(w *World) { done(w); w.OtherStays = false }, "DropFinalizer ArtifactLeft !", "has no other complete backup"},
-		{"leaves what may be another cluster's", time.Minute, func(w *World) { done(w); w.Foreign, w.FinishedAt, w.TTL = true, epoch, &ttl }, "DropFinalizer ArtifactLeft !", "not from the current cluster"},
-		{"of the last one goes on once it has begun", time.Minute, func(w *World) { done(w); w.OtherStays, w.Delete = false, job() }, "DeletingArtifact wake 14m0s", ""},
-		{"of the last one after its time", time.Minute, func(w *World) {
+		{"of all leaves their artifacts", time.Minute, func(w *State) { done(w); w.OtherBackupRemains = false }, "DropFinalizer ArtifactLeft !", "has no other complete backup"},
+		{"leaves what may be another cluster's", time.Minute, func(w *State) { done(w); w.MaybeForeign, w.FinishedAt, w.TTL = true, epoch, &ttl }, "DropFinalizer ArtifactLeft !", "not from the current cluster"},
+		{"of the last one goes on once it has begun", time.Minute, func(w *State) { done(w); w.OtherBackupRemains, w.DeleteJob = false, job() }, "DeletingArtifact wake 14m0s", ""},
+		{"of the last one after its time", time.Minute, func(w *State) {
 			done(w)
-			w.OtherStays, w.CreatedAt, w.FinishedAt, w.TTL = false, epoch.Add(-ttl), epoch.Add(clockSkew-ttl), &ttl
+			w.OtherBackupRemains, w.CreatedAt, w.FinishedAt, w.TTL = false, epoch.Add(-ttl), epoch.Add(clockSkew-ttl), &ttl
 		}, "CreateDelete DeletingArtifact", ""},
-		{"of the last one before its time", time.Minute, func(w *World) {
+		{"of the last one before its time", time.Minute, func(w *State) {
 			done(w)
-			w.OtherStays, w.CreatedAt, w.FinishedAt, w.TTL = false, epoch.Add(-ttl), epoch.Add(clockSkew-ttl+1), &ttl
+			w.OtherBackupRemains, w.CreatedAt, w.FinishedAt, w.TTL = false, epoch.Add(-ttl), epoch.Add(clockSkew-ttl+1), &ttl
 		}, "DropFinalizer ArtifactLeft !", ""},
-		{"of the last one by a clock that is ahead", 14 * time.Minute, func(w *World) { done(w); w.OtherStays, w.FinishedAt, w.TTL = false, epoch, &ttl }, "DropFinalizer ArtifactLeft !", ""},
-		{"of the last one by a clock that was behind", time.Minute, func(w *World) { done(w); w.OtherStays, w.FinishedAt, w.TTL = false, epoch.Add(-24*time.Hour), &ttl }, "DropFinalizer ArtifactLeft !", ""},
-		{"of a volume that is gone", 0, func(w *World) { done(w); w.ClaimGone = true }, "DropFinalizer ClaimGone", ""},
-		{"goes on", time.Minute, func(w *World) { done(w); w.Delete = job() }, "DeletingArtifact wake 14m0s", ""},
-		{"is tried again", time.Minute, func(w *World) { done(w); w.Delete = job(refused("Unreachable")) }, "DeletingArtifact wake 14m0s", "it is so"},
-		{"cannot be tried", time.Minute, func(w *World) { done(w); w.Delete = job(stuck) }, "DeletingArtifact wake 14m0s", "no node has room"},
-		{"is done", 0, func(w *World) { done(w); w.Delete = job(said(`{"ok":true}`)) }, "DropFinalizer ArtifactDeleted", ""},
-		{"is done, and its result lost", 0, func(w *World) { done(w); w.Delete = job(complete) }, "DropFinalizer ArtifactDeleted", ""},
-		{"was done by somebody else", 0, func(w *World) { done(w); w.Delete = job(refused(ReasonNotFound)) }, "DropFinalizer ArtifactDeleted", ""},
-		{"gives up", time.Minute, func(w *World) { done(w); w.Delete = job(refused("Unreachable"), gaveUp("x")) }, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
-		{"finds another cluster's artifact", time.Minute, func(w *World) { done(w); w.Delete = job(refused("WrongCluster")) }, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
-		{"gives up without a word", time.Minute, func(w *World) { done(w); w.Delete = job(gaveUp("x")) }, "DropFinalizer ArtifactLeft !", "the Job failed: x"},
-		{"takes too long", 15 * time.Minute, func(w *World) { done(w); w.Delete = job(stuck) }, "DropFinalizer ArtifactLeft !", "no node has room"},
+		{"of the last one by a clock that is ahead", 14 * time.Minute, func(w *State) { done(w); w.OtherBackupRemains, w.FinishedAt, w.TTL = false, epoch, &ttl }, "DropFinalizer ArtifactLeft !", ""},
+		{"of the last one by a clock that was behind", time.Minute, func(w *State) {
+			done(w)
+			w.OtherBackupRemains, w.FinishedAt, w.TTL = false, epoch.Add(-24*time.Hour), &ttl
+		}, "DropFinalizer ArtifactLeft !", ""},
+		{"of a volume that is gone", 0, func(w *State) { done(w); w.PVCGone = true }, "DropFinalizer ClaimGone", ""},
+		{"goes on", time.Minute, func(w *State) { done(w); w.DeleteJob = job() }, "DeletingArtifact wake 14m0s", ""},
+		{"is tried again", time.Minute, func(w *State) { done(w); w.DeleteJob = job(withFailure("Unreachable")) }, "DeletingArtifact wake 14m0s", "it is so"},
+		{"cannot be tried", time.Minute, func(w *State) { done(w); w.DeleteJob = job(unschedulable) }, "DeletingArtifact wake 14m0s", "no node has room"},
+		{"is done", 0, func(w *State) { done(w); w.DeleteJob = job(withResult(`{"ok":true}`)) }, "DropFinalizer ArtifactDeleted", ""},
+		{"is done, and its result lost", 0, func(w *State) { done(w); w.DeleteJob = job(complete) }, "DropFinalizer ArtifactDeleted", ""},
+		{"was done by somebody else", 0, func(w *State) { done(w); w.DeleteJob = job(withFailure(ReasonNotFound)) }, "DropFinalizer ArtifactDeleted", ""},
+		{"gives up", time.Minute, func(w *State) { done(w); w.DeleteJob = job(withFailure("Unreachable"), withJobFailed("x")) }, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
+		{"finds another cluster's artifact", time.Minute, func(w *State) { done(w); w.DeleteJob = job(withFailure("WrongCluster")) }, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
+		{"gives up without a word", time.Minute, func(w *State) { done(w); w.DeleteJob = job(withJobFailed("x")) }, "DropFinalizer ArtifactLeft !", "the Job failed: x"},
+		{"takes too long", 15 * time.Minute, func(w *State) { done(w); w.DeleteJob = job(unschedulable) }, "DropFinalizer ArtifactLeft !", "no node has room"},
 		{"could never be tried", 15 * time.Minute, done, "DropFinalizer ArtifactLeft !", "the deletion timed out before its Job could be created"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			w := world(tc.age)
-			w.Deleting, w.DeletingAt, w.Finalizer, w.DeleteArtifact, w.OtherStays = true, epoch, true, true, true
+			w := stateAtAge(tc.age)
+			w.Deleting, w.DeletingAt, w.HasFinalizer, w.DeleteArtifact, w.OtherBackupRemains = true, epoch, true, true, true
 			if tc.set != nil {
 				tc.set(&w)
 			}
@@ -189,10 +196,10 @@ func TestNextOfDeletion(t *testing.T) {
 	}
 }
 
-func expect(t *testing.T, w World, want, says string) {
+func expect(t *testing.T, w State, want, says string) {
 	t.Helper()
 	d := Next(w)
-	if got := told(w, d); got != want || !strings.Contains(d.Message, says) {
+	if got := formatDecision(w, d); got != want || !strings.Contains(d.Message, says) {
 		t.Errorf("got %q (%s), want %q that says %q", got, d.Message, want, says)
 	}
 	if (d.Outcome == Complete) != (d.Manifest != nil) {
@@ -202,15 +209,15 @@ func expect(t *testing.T, w World, want, says string) {
 
 // TestEveryBackupFinishes advances the clock on states that never change, and expects each backup to reach an
 // outcome.
-func TestEveryBackupEnds(t *testing.T) {
-	for name, set := range map[string]func(*World){
-		"nothing runs":          func(w *World) { w.Take = job(stuck) },
-		"nothing ends":          func(w *World) { w.Take = job() },
-		"nothing is there":      func(w *World) { w.Hindrance = &Hindrance{Reason: "X", Input: true} },
-		"nobody answers":        func(w *World) { w.Hindrance = &Hindrance{Reason: "X"} },
-		"everything is refused": func(w *World) { w.Take = job(refused("Unreachable")) },
+func TestEveryBackupFinishes(t *testing.T) {
+	for name, set := range map[string]func(*State){
+		"nothing runs":          func(w *State) { w.BackupJob = job(unschedulable) },
+		"nothing ends":          func(w *State) { w.BackupJob = job() },
+		"nothing is there":      func(w *State) { w.Blocker = &Blocker{Reason: "X", NeedsUser: true} },
+		"nobody answers":        func(w *State) { w.Blocker = &Blocker{Reason: "X"} },
+		"everything is refused": func(w *State) { w.BackupJob = job(withFailure("Unreachable")) },
 	} {
-		w := world(0)
+		w := stateAtAge(0)
 		set(&w)
 		for range 10 {
 			d := Next(w)
@@ -218,10 +225,10 @@ func TestEveryBackupEnds(t *testing.T) {
 				w.Outcome = Failed
 				break
 			}
-			if !d.Wake.After(w.Now) {
+			if !d.RequeueAt.After(w.Now) {
 				t.Fatalf("%s: %+v is not woken", name, d)
 			}
-			w.Now = d.Wake
+			w.Now = d.RequeueAt
 		}
 		if w.Outcome != Failed {
 			t.Errorf("%s: there is no end", name)
@@ -240,8 +247,8 @@ func TestParseResult(t *testing.T) {
 	if *r.Manifest != want || r.Manifest.CreatedAt.Unix() != epoch.Unix()+30 {
 		t.Errorf("got %+v", *r.Manifest)
 	}
-	r, err = ParseResult(`{"ok":false,"reason":"not a word!","message":"` + strings.Repeat("ä", maxMessage) + `"}`)
-	if err != nil || r.Reason != "notaword" || len(r.Message) > maxMessage+8 || !strings.HasSuffix(r.Message, "ä ...") {
+	r, err = ParseResult(`{"ok":false,"reason":"not a word!","message":"` + strings.Repeat("ä", maxMessageBytes) + `"}`)
+	if err != nil || r.Reason != "notaword" || len(r.Message) > maxMessageBytes+8 || !strings.HasSuffix(r.Message, "ä ...") {
 		t.Errorf("got %+v, %v", r, err)
 	}
 	if r, err = ParseResult(`{}`); err != nil || r.OK || r.Reason != "Failed" {

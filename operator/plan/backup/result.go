@@ -21,10 +21,10 @@ const (
 )
 
 // permanentReasons are the failure reasons that a retry cannot fix.
-var permanent = []string{reasonInvalid, ReasonAlreadyExists, "DestinationReadOnly", "WrongCluster", "NewerFormat", "WrongKey"}
+var permanentReasons = []string{reasonInvalid, ReasonAlreadyExists, "DestinationReadOnly", "WrongCluster", "NewerFormat", "WrongKey"}
 
 // maxMessageBytes limits how much of a Job's message is copied into conditions and events.
-const maxMessage = 1024
+const maxMessageBytes = 1024
 
 // Result is the termination message of a Job's container, written by the server's
 // backup command.
@@ -41,7 +41,9 @@ type Result struct {
 	Pinnable bool
 }
 
-func (r *Result) permanent() bool { return r != nil && slices.Contains(permanent, r.Reason) }
+func (r *Result) isPermanentFailure() bool {
+	return r != nil && slices.Contains(permanentReasons, r.Reason)
+}
 
 // wireResult is the JSON form of a Result, with uint64 values as numbers.
 type wireResult struct {
@@ -88,12 +90,12 @@ func ParseResult(message string) (*Result, error) {
 	if err := json.Unmarshal([]byte(message), &w); err != nil {
 		return nil, fmt.Errorf("decode the Job's result: %w", err)
 	}
-	r := &Result{OK: w.OK, Reason: word(w.Reason), Message: shortened(w.Message), Revision: w.Revision}
+	r := &Result{OK: w.OK, Reason: sanitizeReason(w.Reason), Message: truncateMessage(w.Message), Revision: w.Revision}
 	if w.OK {
 		r.Reason = ""
 	}
 	if w.Manifest != nil { // the delete command reports no manifest
-		r.Manifest, r.CreatedAt = w.Manifest.api(), w.Manifest.CreatedAt
+		r.Manifest, r.CreatedAt = w.Manifest.toAPI(), w.Manifest.CreatedAt
 	}
 	if u := w.Until; u != nil {
 		r.Until = &v1alpha1.Moment{Time: metav1.NewMicroTime(u.Time.Truncate(time.Microsecond)), Keyspace: u.Keyspace, Revision: u.Revision}
@@ -102,21 +104,21 @@ func ParseResult(message string) (*Result, error) {
 	return r, nil
 }
 
-func (m *wireManifest) api() *v1alpha1.BackupManifest {
+func (m *wireManifest) toAPI() *v1alpha1.BackupManifest {
 	return &v1alpha1.BackupManifest{
 		Format: m.Format, CreatedAt: metav1.NewTime(m.CreatedAt.Truncate(time.Second)), ClusterID: m.ClusterID, MemberID: m.MemberID,
 		Version: m.Version, Revision: m.Revision, CompactRevision: m.CompactRevision,
-		RaftIndex: signed(m.RaftIndex), RaftTerm: signed(m.RaftTerm), Keys: m.Keys, Hash: int64(m.Hash),
+		RaftIndex: clampToInt64(m.RaftIndex), RaftTerm: clampToInt64(m.RaftTerm), Keys: m.Keys, Hash: int64(m.Hash),
 		SnapshotBytes: m.SnapshotBytes, StoredBytes: m.StoredBytes, SnapshotSHA256: m.SnapshotSHA256, StoredSHA256: m.StoredSHA256,
 		Compression: m.Compression, Encryption: m.Encryption, Verified: m.Verified,
 	}
 }
 
 // clampToInt64 converts a Raft index or term to the API's int64. Real values never reach the limit.
-func signed(n uint64) int64 { return int64(min(n, math.MaxInt64)) }
+func clampToInt64(n uint64) int64 { return int64(min(n, math.MaxInt64)) }
 
 // sanitizeReason strips all but letters from a reason, so that it is valid in a condition.
-func word(reason string) string {
+func sanitizeReason(reason string) string {
 	out := strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' {
 			return r
@@ -129,9 +131,9 @@ func word(reason string) string {
 	return out
 }
 
-func shortened(s string) string {
-	if len(s) <= maxMessage {
+func truncateMessage(s string) string {
+	if len(s) <= maxMessageBytes {
 		return s
 	}
-	return strings.ToValidUTF8(s[:maxMessage], "") + " ..."
+	return strings.ToValidUTF8(s[:maxMessageBytes], "") + " ..."
 }

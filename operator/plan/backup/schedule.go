@@ -10,10 +10,10 @@ import (
 )
 
 // ScheduleState is the observed state from which NextForSchedule decides.
-type ScheduleWorld struct {
+type ScheduleState struct {
 	Name           string
 	Now, CreatedAt time.Time
-	Table          Timetable
+	Cron           CronSchedule
 	Suspended      bool
 	// Replace is true if a running backup is deleted when the next one is due. Otherwise the next one waits.
 	Replace bool
@@ -54,7 +54,7 @@ type ScheduledBackup struct {
 }
 
 // effectiveTime returns the time by which retention orders the backup.
-func (m ScheduledBackup) at() time.Time {
+func (m ScheduledBackup) effectiveTime() time.Time {
 	if m.ScheduledAt.IsZero() {
 		return m.CreatedAt
 	}
@@ -69,14 +69,14 @@ type Retention struct {
 }
 
 // maxFailedBackups is how many failed backups a schedule keeps.
-const keepFailed = 3
+const maxFailedBackups = 3
 
 // ScheduleAction is a step that the controller takes for a schedule.
 type ScheduleAction string
 
 const (
 	// CreateBackup creates the backup named by ScheduleDecision.Name.
-	MakeBackup ScheduleAction = "MakeBackup"
+	CreateBackup ScheduleAction = "MakeBackup"
 	// RemoveBackup deletes the backup named by ScheduleDecision.Name.
 	RemoveBackup ScheduleAction = "RemoveBackup"
 )
@@ -89,58 +89,58 @@ type ScheduleDecision struct {
 	// reused.
 	Name, UID string
 	// ScheduledAt is the scheduled time of the backup to create, or zero for an on-demand backup.
-	Due             time.Time
+	ScheduledAt     time.Time
 	Reason, Message string
 	// LastScheduled, HandledBackupNow and GapBackup must be written to the status once the step has
 	// succeeded.
 	LastScheduled               time.Time
 	HandledBackupNow, GapBackup string
 	// RequeueAt is the latest time for the next reconcile. If it is zero, only a change triggers one.
-	Wake time.Time
+	RequeueAt time.Time
 }
 
 // NextForSchedule returns the next step for a MetaStoreBackupSchedule.
-func NextOfSchedule(w ScheduleWorld) ScheduleDecision {
+func NextForSchedule(w ScheduleState) ScheduleDecision {
 	d := ScheduleDecision{LastScheduled: w.lastScheduled(), HandledBackupNow: w.HandledBackupNow, GapBackup: w.GapBackup}
 	if !w.Suspended {
-		d.Wake = w.Table.Next(w.Now)
+		d.RequeueAt = w.Cron.Next(w.Now)
 	}
 	if w.BackupNow != "" && w.BackupNow != w.HandledBackupNow {
-		name := fmt.Sprintf("%s-now-%s", w.Name, hashed(w.BackupNow))
-		if !w.has(name) {
-			if d = w.start(d, name, "BackupNow", "An on-demand backup was requested"); d.Action == MakeBackup {
+		name := fmt.Sprintf("%s-now-%s", w.Name, shortHash(w.BackupNow))
+		if !w.hasBackup(name) {
+			if d = w.start(d, name, "BackupNow", "An on-demand backup was requested"); d.Action == CreateBackup {
 				d.HandledBackupNow = w.BackupNow
 			}
 			return d
 		}
 		d.HandledBackupNow = w.BackupNow
 	}
-	if due := w.due(); !due.IsZero() {
-		if name := w.nameAt(due); !w.has(name) {
-			if d = w.start(d, name, "Scheduled", fmt.Sprintf("A backup was scheduled for %s", due.Format(time.RFC3339))); d.Action == MakeBackup {
-				d.Due, d.LastScheduled = due, due
+	if due := w.pendingTime(); !due.IsZero() {
+		if name := w.nameAt(due); !w.hasBackup(name) {
+			if d = w.start(d, name, "Scheduled", fmt.Sprintf("A backup was scheduled for %s", due.Format(time.RFC3339))); d.Action == CreateBackup {
+				d.ScheduledAt, d.LastScheduled = due, due
 			}
 			return d
 		}
 		d.LastScheduled = due
 	}
-	if m, why := w.superfluous(); m != nil {
+	if m, why := w.nextToPrune(); m != nil {
 		d.Action, d.Name, d.UID, d.Reason, d.Message = RemoveBackup, m.Name, m.UID, "Retention", why
 		return d
 	}
-	return w.afterGap(d)
+	return w.planGapBackup(d)
 }
 
 // planGapBackup creates a backup for the last gap in the change archive. Gaps can occur faster than backups
 // finish, so this step has the lowest priority and never replaces a running backup.
-func (w ScheduleWorld) afterGap(d ScheduleDecision) ScheduleDecision {
-	name := w.nameAfterGap()
+func (w ScheduleState) planGapBackup(d ScheduleDecision) ScheduleDecision {
+	name := w.gapBackupName()
 	if name == "" || name == w.GapBackup {
 		return d
 	}
-	if !w.has(name) {
+	if !w.hasBackup(name) {
 		w.Replace = false
-		if d = w.start(d, name, "Gap", "The change archive has a gap, so an immediate backup is needed"); d.Action != MakeBackup {
+		if d = w.start(d, name, "Gap", "The change archive has a gap, so an immediate backup is needed"); d.Action != CreateBackup {
 			return d
 		}
 	}
@@ -151,7 +151,7 @@ func (w ScheduleWorld) afterGap(d ScheduleDecision) ScheduleDecision {
 // lastScheduled returns the scheduled time of the newest backup, according to the status and the backups
 // themselves. Times in the future come from a wrong clock, and are ignored because they would stall the
 // schedule.
-func (w *ScheduleWorld) lastScheduled() time.Time {
+func (w *ScheduleState) lastScheduled() time.Time {
 	var last time.Time
 	note := func(t time.Time) {
 		if t.After(last) && !t.After(w.Now) {
@@ -167,7 +167,7 @@ func (w *ScheduleWorld) lastScheduled() time.Time {
 
 // pendingTime returns the latest scheduled time for which no backup has been created, or zero if there is
 // none. Earlier missed times are skipped.
-func (w *ScheduleWorld) due() time.Time {
+func (w *ScheduleState) pendingTime() time.Time {
 	if w.Suspended {
 		return time.Time{}
 	}
@@ -178,37 +178,37 @@ func (w *ScheduleWorld) due() time.Time {
 	if w.StartingDeadline > 0 && w.Now.Add(-w.StartingDeadline).After(after) {
 		after = w.Now.Add(-w.StartingDeadline)
 	}
-	return w.Table.Latest(after, w.Now)
+	return w.Cron.Latest(after, w.Now)
 }
 
 // nameAt returns the name of the backup for a scheduled time. The name is deterministic, so that a retry does
 // not create a second backup.
-func (w *ScheduleWorld) nameAt(due time.Time) string {
+func (w *ScheduleState) nameAt(due time.Time) string {
 	return w.Name + "-" + due.UTC().Format("200601021504")
 }
 
 // gapInfix follows the schedule's name in the name of a backup that was created because of a gap.
-const gapMark = "-gap-"
+const gapInfix = "-gap-"
 
 // gapBackupName returns the name of the backup for the last gap, or "" if there was no gap.
-func (w *ScheduleWorld) nameAfterGap() string {
+func (w *ScheduleState) gapBackupName() string {
 	if w.LastGap.IsZero() {
 		return ""
 	}
-	return w.Name + gapMark + w.LastGap.UTC().Format("20060102150405")
+	return w.Name + gapInfix + w.LastGap.UTC().Format("20060102150405")
 }
 
-func hashed(word string) string {
-	sum := sha256.Sum256([]byte(word))
+func shortHash(value string) string {
+	sum := sha256.Sum256([]byte(value))
 	return hex.EncodeToString(sum[:4])
 }
 
-func (w *ScheduleWorld) has(name string) bool {
+func (w *ScheduleState) hasBackup(name string) bool {
 	return slices.ContainsFunc(w.Backups, func(m ScheduledBackup) bool { return m.Name == name })
 }
 
 // start creates a backup once no other backup of the schedule is running.
-func (w *ScheduleWorld) start(d ScheduleDecision, name, reason, why string) ScheduleDecision {
+func (w *ScheduleState) start(d ScheduleDecision, name, reason, why string) ScheduleDecision {
 	for _, m := range w.Backups {
 		switch {
 		case !m.running():
@@ -220,23 +220,23 @@ func (w *ScheduleWorld) start(d ScheduleDecision, name, reason, why string) Sche
 			return d
 		}
 	}
-	d.Action, d.Name, d.Reason, d.Message = MakeBackup, name, reason, why
+	d.Action, d.Name, d.Reason, d.Message = CreateBackup, name, reason, why
 	return d
 }
 
 // nextToPrune returns the oldest backup that retention does not keep, and the reason. It returns nil if there
 // is none.
-func (w *ScheduleWorld) superfluous() (*ScheduledBackup, string) {
-	complete, broken := w.past(Complete), w.past(Failed)
-	if len(broken) > keepFailed {
-		return &broken[len(broken)-1], fmt.Sprintf("Deleting the backup, because only the last %d failed backups are kept", keepFailed)
+func (w *ScheduleState) nextToPrune() (*ScheduledBackup, string) {
+	complete, failedBackups := w.pastBackups(Complete), w.pastBackups(Failed)
+	if len(failedBackups) > maxFailedBackups {
+		return &failedBackups[len(failedBackups)-1], fmt.Sprintf("Deleting the backup, because only the last %d failed backups are kept", maxFailedBackups)
 	}
 	if w.Retention == nil {
 		return nil, ""
 	}
-	kept := w.kept(complete)
+	keep := w.retained(complete)
 	for _, m := range slices.Backward(complete) {
-		if !kept[m.Name] && !m.InUse {
+		if !keep[m.Name] && !m.InUse {
 			return &m, "Deleting the backup, because no retention rule keeps it"
 		}
 	}
@@ -246,11 +246,11 @@ func (w *ScheduleWorld) superfluous() (*ScheduledBackup, string) {
 // pastBackups returns the backups with the given outcome, newest first, except those dated in the future by a
 // wrong clock. Those are kept until their time has passed, but retention ignores them: otherwise every new
 // backup would look older than they are, and be pruned.
-func (w *ScheduleWorld) past(o Outcome) []ScheduledBackup {
-	return slices.DeleteFunc(w.newestFirst(o), func(m ScheduledBackup) bool { return m.at().After(w.Now) })
+func (w *ScheduleState) pastBackups(o Outcome) []ScheduledBackup {
+	return slices.DeleteFunc(w.newestFirst(o), func(m ScheduledBackup) bool { return m.effectiveTime().After(w.Now) })
 }
 
-func (w *ScheduleWorld) newestFirst(o Outcome) []ScheduledBackup {
+func (w *ScheduleState) newestFirst(o Outcome) []ScheduledBackup {
 	var out []ScheduledBackup
 	for _, m := range w.Backups {
 		if m.Outcome == o && !m.Deleting {
@@ -258,7 +258,7 @@ func (w *ScheduleWorld) newestFirst(o Outcome) []ScheduledBackup {
 		}
 	}
 	slices.SortFunc(out, func(a, b ScheduledBackup) int {
-		if c := b.at().Compare(a.at()); c != 0 {
+		if c := b.effectiveTime().Compare(a.effectiveTime()); c != 0 {
 			return c
 		}
 		return strings.Compare(b.Name, a.Name)
@@ -267,44 +267,44 @@ func (w *ScheduleWorld) newestFirst(o Outcome) []ScheduledBackup {
 }
 
 // maxRetainedClusters limits how many successive clusters with the same name always keep their newest backup.
-const keptClusters = 4
+const maxRetainedClusters = 4
 
 // retained returns the names of the complete backups that a retention rule keeps. complete must be sorted
 // newest first.
 //
 // Invariant: the newest backup of the current cluster, and of each of its recent predecessors, is always
 // kept. After a cluster was lost and recreated, that backup is the only copy of its data.
-func (w *ScheduleWorld) kept(complete []ScheduledBackup) map[string]bool {
-	r, kept := w.Retention, map[string]bool{}
-	last := lastOfEach(complete)
-	for _, m := range last[:min(len(last), keptClusters)] {
-		kept[m.Name] = true
+func (w *ScheduleState) retained(complete []ScheduledBackup) map[string]bool {
+	r, keep := w.Retention, map[string]bool{}
+	last := newestPerCluster(complete)
+	for _, m := range last[:min(len(last), maxRetainedClusters)] {
+		keep[m.Name] = true
 	}
 	// Many gaps within an hour must not crowd out the backups of earlier days.
-	planned := slices.DeleteFunc(slices.Clone(complete), func(m ScheduledBackup) bool { return strings.HasPrefix(m.Name, w.Name+gapMark) })
+	planned := slices.DeleteFunc(slices.Clone(complete), func(m ScheduledBackup) bool { return strings.HasPrefix(m.Name, w.Name+gapInfix) })
 	for _, newest := range [][]ScheduledBackup{complete, planned} {
 		for _, m := range newest[:min(len(newest), max(1, r.KeepLast, r.MinKeep))] {
-			kept[m.Name] = true
+			keep[m.Name] = true
 		}
 	}
 	for _, rule := range []struct {
 		count  int
 		period func(time.Time) string
-	}{{r.Daily, w.Table.day}, {r.Weekly, w.Table.week}, {r.Monthly, w.Table.month}} {
+	}{{r.Daily, w.Cron.day}, {r.Weekly, w.Cron.week}, {r.Monthly, w.Cron.month}} {
 		seen := map[string]bool{}
 		for _, m := range complete {
-			period := rule.period(m.at())
+			period := rule.period(m.effectiveTime())
 			if !seen[period] && len(seen) < rule.count {
 				seen[period] = true
-				kept[m.Name] = true
+				keep[m.Name] = true
 			}
 		}
 	}
-	return kept
+	return keep
 }
 
 // newestPerCluster returns the newest backup for each cluster ID. complete must be sorted newest first.
-func lastOfEach(complete []ScheduledBackup) []ScheduledBackup {
+func newestPerCluster(complete []ScheduledBackup) []ScheduledBackup {
 	var out []ScheduledBackup
 	for _, m := range complete {
 		if !slices.ContainsFunc(out, func(o ScheduledBackup) bool { return o.ClusterID == m.ClusterID }) {
@@ -316,11 +316,11 @@ func lastOfEach(complete []ScheduledBackup) []ScheduledBackup {
 
 // Freshness describes whether the newest complete backup is as recent as the schedule requires. A scheduled
 // backup does not count as missing until its deadline has passed.
-type Currency struct {
+type Freshness struct {
 	// Applicable is false if no backup is expected, because the schedule is suspended or its first scheduled
 	// time has not come.
-	Judged, Current bool
-	Reason, Message string
+	Applicable, Current bool
+	Reason, Message     string
 }
 
 // ClusterChanged is the condition reason while retention keeps a backup of a previous cluster with the same
@@ -328,31 +328,31 @@ type Currency struct {
 const ClusterChanged = "ClusterChanged"
 
 // CheckFreshness evaluates whether the backups of a schedule are up to date.
-func CurrencyOf(w ScheduleWorld) Currency {
+func CheckFreshness(w ScheduleState) Freshness {
 	if w.Suspended {
-		return Currency{Reason: "Suspended", Message: fmt.Sprintf("Schedule %s is suspended", w.Name)}
+		return Freshness{Reason: "Suspended", Message: fmt.Sprintf("Schedule %s is suspended", w.Name)}
 	}
-	complete := w.past(Complete)
-	due := w.Table.Latest(w.CreatedAt, w.Now)
-	if !due.IsZero() && w.Now.Before(due.Add(w.Deadline)) && (len(complete) == 0 || complete[0].at().Before(due)) {
-		due = w.Table.Latest(w.CreatedAt, due.Add(-time.Second)) // the latest scheduled backup is still within its deadline
+	complete := w.pastBackups(Complete)
+	due := w.Cron.Latest(w.CreatedAt, w.Now)
+	if !due.IsZero() && w.Now.Before(due.Add(w.Deadline)) && (len(complete) == 0 || complete[0].effectiveTime().Before(due)) {
+		due = w.Cron.Latest(w.CreatedAt, due.Add(-time.Second)) // the latest scheduled backup is still within its deadline
 	}
-	last := lastOfEach(complete)
+	last := newestPerCluster(complete)
 	switch {
-	case len(last) > 1 && !last[0].at().Before(due) && w.Retention != nil:
-		return Currency{Judged: true, Current: true, Reason: ClusterChanged, Message: fmt.Sprintf(
+	case len(last) > 1 && !last[0].effectiveTime().Before(due) && w.Retention != nil:
+		return Freshness{Applicable: true, Current: true, Reason: ClusterChanged, Message: fmt.Sprintf(
 			"Backup %s of schedule %s is complete; backup %s is the last one from before the cluster was recreated or restored, and is "+
 				"kept until you delete it",
 			last[0].Name, w.Name, last[1].Name)}
-	case len(complete) > 0 && !complete[0].at().Before(due):
-		return Currency{Judged: true, Current: true, Reason: "Current", Message: fmt.Sprintf("Backup %s of schedule %s is complete", complete[0].Name, w.Name)}
+	case len(complete) > 0 && !complete[0].effectiveTime().Before(due):
+		return Freshness{Applicable: true, Current: true, Reason: "Current", Message: fmt.Sprintf("Backup %s of schedule %s is complete", complete[0].Name, w.Name)}
 	case due.IsZero():
-		return Currency{Reason: "NotDueYet", Message: fmt.Sprintf("No backup of schedule %s is due yet", w.Name)}
+		return Freshness{Reason: "NotDueYet", Message: fmt.Sprintf("No backup of schedule %s is due yet", w.Name)}
 	}
-	c := Currency{Judged: true, Reason: "BackupMissing", Message: fmt.Sprintf("Schedule %s has not completed the backup that was due at %s", w.Name, due.UTC().Format(time.RFC3339))}
-	if broken := w.past(Failed); len(broken) > 0 && !broken[0].at().Before(due) {
+	c := Freshness{Applicable: true, Reason: "BackupMissing", Message: fmt.Sprintf("Schedule %s has not completed the backup that was due at %s", w.Name, due.UTC().Format(time.RFC3339))}
+	if failedBackups := w.pastBackups(Failed); len(failedBackups) > 0 && !failedBackups[0].effectiveTime().Before(due) {
 		c.Reason = "BackupFailed"
-		c.Message += fmt.Sprintf("; backup %s failed: %s", broken[0].Name, broken[0].Reason)
+		c.Message += fmt.Sprintf("; backup %s failed: %s", failedBackups[0].Name, failedBackups[0].Reason)
 	}
 	return c
 }

@@ -10,26 +10,26 @@ import (
 )
 
 // scheduleSim simulates a schedule under a clock that the test advances.
-type clock struct {
+type scheduleSim struct {
 	t *testing.T
-	w ScheduleWorld
+	w ScheduleState
 	// duration is how long each backup takes, and finishAt is when each created backup finishes.
-	takes time.Duration
-	ends  map[string]time.Time
-	fails bool
-	made  []string
+	duration time.Duration
+	finishAt map[string]time.Time
+	fails    bool
+	created  []string
 	// cluster is the ID of the backed-up cluster.
 	cluster string
 }
 
-func newClock(t *testing.T, line, zone, start string) *clock {
+func newScheduleSim(t *testing.T, line, zone, start string) *scheduleSim {
 	t.Helper()
-	table, err := ParseTimetable(line, zone)
+	table, err := ParseCronSchedule(line, zone)
 	if err != nil {
 		t.Fatal(err)
 	}
 	now := at(t, start)
-	return &clock{t: t, ends: map[string]time.Time{}, w: ScheduleWorld{Name: "s", Now: now, CreatedAt: now, Table: table, Deadline: time.Hour}}
+	return &scheduleSim{t: t, finishAt: map[string]time.Time{}, w: ScheduleState{Name: "s", Now: now, CreatedAt: now, Cron: table, Deadline: time.Hour}}
 }
 
 func at(t *testing.T, text string) time.Time {
@@ -42,25 +42,25 @@ func at(t *testing.T, text string) time.Time {
 }
 
 // settle executes steps until there is nothing to do, and returns the last decision.
-func (c *clock) settle() ScheduleDecision {
+func (c *scheduleSim) settle() ScheduleDecision {
 	for range 1000 {
 		for i := range c.w.Backups {
-			if m := &c.w.Backups[i]; m.Outcome == "" && !c.w.Now.Before(c.ends[m.Name]) {
+			if m := &c.w.Backups[i]; m.Outcome == "" && !c.w.Now.Before(c.finishAt[m.Name]) {
 				m.Outcome, m.ClusterID = Complete, c.cluster
 				if c.fails {
 					m.Outcome, m.Reason, m.ClusterID = Failed, "DestinationFull", ""
 				}
 			}
 		}
-		d := NextOfSchedule(c.w)
+		d := NextForSchedule(c.w)
 		c.w.LastScheduled, c.w.HandledBackupNow, c.w.GapBackup = d.LastScheduled, d.HandledBackupNow, d.GapBackup
 		switch d.Action {
-		case MakeBackup:
-			c.made = append(c.made, strings.TrimPrefix(d.Name, "s-"))
-			c.ends[d.Name] = c.w.Now.Add(c.takes)
-			c.w.Backups = append(c.w.Backups, ScheduledBackup{Name: d.Name, CreatedAt: c.w.Now, ScheduledAt: d.Due})
+		case CreateBackup:
+			c.created = append(c.created, strings.TrimPrefix(d.Name, "s-"))
+			c.finishAt[d.Name] = c.w.Now.Add(c.duration)
+			c.w.Backups = append(c.w.Backups, ScheduledBackup{Name: d.Name, CreatedAt: c.w.Now, ScheduledAt: d.ScheduledAt})
 		case RemoveBackup:
-			c.made = append(c.made, "-"+strings.TrimPrefix(d.Name, "s-"))
+			c.created = append(c.created, "-"+strings.TrimPrefix(d.Name, "s-"))
 			c.w.Backups = slices.DeleteFunc(c.w.Backups, func(m ScheduledBackup) bool { return m.Name == d.Name })
 		default:
 			return d
@@ -71,13 +71,13 @@ func (c *clock) settle() ScheduleDecision {
 }
 
 // until advances the clock to end, and reconciles at each requeue time and whenever a backup finishes.
-func (c *clock) until(end string) {
+func (c *scheduleSim) until(end string) {
 	c.t.Helper()
 	last := at(c.t, end)
 	for {
-		next := c.settle().Wake
+		next := c.settle().RequeueAt
 		for _, m := range c.w.Backups {
-			if e := c.ends[m.Name]; m.Outcome == "" && (next.IsZero() || e.Before(next)) {
+			if e := c.finishAt[m.Name]; m.Outcome == "" && (next.IsZero() || e.Before(next)) {
 				next = e
 			}
 		}
@@ -90,16 +90,16 @@ func (c *clock) until(end string) {
 	}
 }
 
-func (c *clock) expect(want ...string) {
+func (c *scheduleSim) expect(want ...string) {
 	c.t.Helper()
-	if !slices.Equal(c.made, want) {
-		c.t.Errorf("by %s made %q, want %q", c.w.Now.Format(time.RFC3339), c.made, want)
+	if !slices.Equal(c.created, want) {
+		c.t.Errorf("by %s made %q, want %q", c.w.Now.Format(time.RFC3339), c.created, want)
 	}
-	c.made = nil
+	c.created = nil
 }
 
-func TestScheduleByTheClock(t *testing.T) {
-	c := newClock(t, "30 2 * * *", "", "2026-02-27T10:00:00Z")
+func TestScheduleCreatesBackupsOnTime(t *testing.T) {
+	c := newScheduleSim(t, "30 2 * * *", "", "2026-02-27T10:00:00Z")
 	c.until("2026-03-02T02:29:59Z")
 	c.expect("202602280230", "202603010230")
 	c.until("2026-03-02T02:30:00Z")
@@ -107,30 +107,30 @@ func TestScheduleByTheClock(t *testing.T) {
 }
 
 func TestScheduleAtMonthEnds(t *testing.T) {
-	c := newClock(t, "0 0 31 * *", "", "2026-01-01T00:00:00Z")
+	c := newScheduleSim(t, "0 0 31 * *", "", "2026-01-01T00:00:00Z")
 	c.until("2026-06-30T00:00:00Z")
 	c.expect("202601310000", "202603310000", "202605310000")
-	c = newClock(t, "0 12 29 2 *", "", "2026-01-01T00:00:00Z")
+	c = newScheduleSim(t, "0 12 29 2 *", "", "2026-01-01T00:00:00Z")
 	c.until("2029-01-01T00:00:00Z")
 	c.expect("202802291200")
 }
 
 // TestScheduleAcrossDSTChanges pins the documented behavior: a local time that does not exist on a day is
 // skipped, and one that occurs twice fires twice.
-func TestScheduleAcrossClockChanges(t *testing.T) {
-	c := newClock(t, "30 2 * * *", "Europe/Berlin", "2026-03-27T12:00:00Z")
+func TestScheduleAcrossDSTChanges(t *testing.T) {
+	c := newScheduleSim(t, "30 2 * * *", "Europe/Berlin", "2026-03-27T12:00:00Z")
 	c.until("2026-03-30T12:00:00Z")
 	c.expect("202603280130", "202603300030") // on the 29th clocks go from 2 to 3
-	c = newClock(t, "30 2 * * *", "Europe/Berlin", "2026-10-24T12:00:00Z")
+	c = newScheduleSim(t, "30 2 * * *", "Europe/Berlin", "2026-10-24T12:00:00Z")
 	c.until("2026-10-26T12:00:00Z")
 	c.expect("202610250030", "202610250130", "202610260130") // on the 25th from 3 to 2
-	c = newClock(t, "0 * * * *", "Europe/Berlin", "2026-03-28T23:30:00Z")
+	c = newScheduleSim(t, "0 * * * *", "Europe/Berlin", "2026-03-28T23:30:00Z")
 	c.until("2026-03-29T03:00:00Z")
 	c.expect("202603290000", "202603290100", "202603290200", "202603290300") // every hour, regardless of the local time
 }
 
 func TestScheduleCatchesUpOnce(t *testing.T) {
-	c := newClock(t, "* * * * *", "", "2026-01-01T00:00:00Z")
+	c := newScheduleSim(t, "* * * * *", "", "2026-01-01T00:00:00Z")
 	c.until("2026-01-01T00:02:00Z")
 	c.expect("202601010001", "202601010002")
 	c.w.Now = at(t, "2027-01-01T00:00:30Z") // the operator was down for a year
@@ -139,7 +139,7 @@ func TestScheduleCatchesUpOnce(t *testing.T) {
 }
 
 func TestScheduleStartingDeadline(t *testing.T) {
-	c := newClock(t, "0 3 * * *", "", "2026-01-01T00:00:00Z")
+	c := newScheduleSim(t, "0 3 * * *", "", "2026-01-01T00:00:00Z")
 	c.w.StartingDeadline = 10 * time.Minute
 	c.w.Now = at(t, "2026-01-02T03:10:01Z")
 	c.settle()
@@ -150,7 +150,7 @@ func TestScheduleStartingDeadline(t *testing.T) {
 }
 
 func TestScheduleWhenTheClockJumps(t *testing.T) {
-	c := newClock(t, "0 * * * *", "", "2026-01-01T00:30:00Z")
+	c := newScheduleSim(t, "0 * * * *", "", "2026-01-01T00:30:00Z")
 	c.until("2026-01-01T03:00:00Z")
 	c.expect("202601010100", "202601010200", "202601010300")
 	c.w.Now = at(t, "2026-01-01T01:10:00Z") // the clock goes back, and no backup is created twice
@@ -165,25 +165,25 @@ func TestScheduleWhenTheClockJumps(t *testing.T) {
 }
 
 func TestScheduleSuspended(t *testing.T) {
-	c := newClock(t, "0 * * * *", "", "2026-01-01T00:30:00Z")
+	c := newScheduleSim(t, "0 * * * *", "", "2026-01-01T00:30:00Z")
 	c.w.Suspended = true
 	c.until("2026-01-01T09:10:00Z")
 	c.expect()
 	c.w.BackupNow = "please"
 	c.settle()
-	c.expect("now-" + hashed("please"))
+	c.expect("now-" + shortHash("please"))
 	c.w.Suspended = false
 	c.settle()
 	c.expect("202601010900")
 }
 
 func TestScheduleBackupNow(t *testing.T) {
-	c := newClock(t, "0 3 * * *", "", "2026-01-01T00:00:00Z")
+	c := newScheduleSim(t, "0 3 * * *", "", "2026-01-01T00:00:00Z")
 	for _, word := range []string{"a", "a", "b"} {
 		c.w.BackupNow = word
 		c.settle()
 	}
-	c.expect("now-"+hashed("a"), "now-"+hashed("b"))
+	c.expect("now-"+shortHash("a"), "now-"+shortHash("b"))
 	c.w.HandledBackupNow = "" // the status is lost
 	c.settle()
 	c.expect()
@@ -193,18 +193,18 @@ func TestScheduleBackupNow(t *testing.T) {
 }
 
 func TestScheduleConcurrency(t *testing.T) {
-	c := newClock(t, "*/10 * * * *", "", "2026-01-01T00:05:00Z")
-	c.takes = 25 * time.Minute
+	c := newScheduleSim(t, "*/10 * * * *", "", "2026-01-01T00:05:00Z")
+	c.duration = 25 * time.Minute
 	c.until("2026-01-01T01:00:00Z")
 	c.expect("202601010010", "202601010030", "202601010100") // the second starts at :35, the third immediately
-	c = newClock(t, "*/10 * * * *", "", "2026-01-01T00:05:00Z")
-	c.w.Replace, c.takes = true, 25*time.Minute
+	c = newScheduleSim(t, "*/10 * * * *", "", "2026-01-01T00:05:00Z")
+	c.w.Replace, c.duration = true, 25*time.Minute
 	c.until("2026-01-01T00:30:00Z")
 	c.expect("202601010010", "-202601010010", "202601010020", "-202601010020", "202601010030")
 }
 
 func TestScheduleSurvivesALostStatus(t *testing.T) {
-	c := newClock(t, "0 * * * *", "", "2026-01-01T00:30:00Z")
+	c := newScheduleSim(t, "0 * * * *", "", "2026-01-01T00:30:00Z")
 	c.until("2026-01-01T02:10:00Z")
 	c.expect("202601010100", "202601010200")
 	c.w.LastScheduled = time.Time{}
@@ -213,7 +213,7 @@ func TestScheduleSurvivesALostStatus(t *testing.T) {
 }
 
 // remaining returns the names of the complete backups that still exist.
-func (c *clock) left() []string {
+func (c *scheduleSim) remaining() []string {
 	var out []string
 	for _, m := range c.w.newestFirst(Complete) {
 		out = append(out, strings.TrimPrefix(m.Name, "s-"))
@@ -236,38 +236,38 @@ func TestRetention(t *testing.T) {
 		{"at least so many", Retention{Daily: 1, MinKeep: 3}, []string{"202603310800", "202603312000", "202604010800"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			c := newClock(t, "0 8,20 * * *", "", "2026-01-20T00:00:00Z")
+			c := newScheduleSim(t, "0 8,20 * * *", "", "2026-01-20T00:00:00Z")
 			c.w.Retention = &tc.r
 			c.until("2026-04-01T12:00:00Z")
-			if got := c.left(); !slices.Equal(got, tc.want) {
+			if got := c.remaining(); !slices.Equal(got, tc.want) {
 				t.Errorf("left are %q, want %q", got, tc.want)
 			}
 		})
 	}
 }
 
-func TestRetentionLeavesWhatIsRestored(t *testing.T) {
-	c := newClock(t, "0 8 * * *", "", "2026-01-01T09:00:00Z")
+func TestRetentionKeepsBackupsInUse(t *testing.T) {
+	c := newScheduleSim(t, "0 8 * * *", "", "2026-01-01T09:00:00Z")
 	c.w.Retention = &Retention{KeepLast: 1}
 	c.until("2026-01-02T09:00:00Z")
 	c.w.Backups[0].InUse = true
 	c.until("2026-01-04T09:00:00Z")
-	if got := strings.Join(c.left(), " "); got != "202601020800 202601040800" {
+	if got := strings.Join(c.remaining(), " "); got != "202601020800 202601040800" {
 		t.Errorf("left are %s", got)
 	}
 	c.w.Backups[0].InUse = false
 	c.settle()
-	if got := strings.Join(c.left(), " "); got != "202601040800" {
+	if got := strings.Join(c.remaining(), " "); got != "202601040800" {
 		t.Errorf("after the restore, left are %s", got)
 	}
 }
 
 // TestRetentionDaysAreLocal: half past ten in the evening in UTC is the next day in Tokyo.
 func TestRetentionDaysAreLocal(t *testing.T) {
-	c := newClock(t, "30 7,23 * * *", "Asia/Tokyo", "2026-01-01T00:00:00Z")
+	c := newScheduleSim(t, "30 7,23 * * *", "Asia/Tokyo", "2026-01-01T00:00:00Z")
 	c.w.Retention = &Retention{Daily: 2}
 	c.until("2026-01-03T22:30:00Z") // 7:30 of the 4th
-	if got := c.left(); !slices.Equal(got, []string{"202601031430", "202601032230"}) {
+	if got := c.remaining(); !slices.Equal(got, []string{"202601031430", "202601032230"}) {
 		t.Errorf("left are %q", got)
 	}
 }
@@ -275,18 +275,18 @@ func TestRetentionDaysAreLocal(t *testing.T) {
 // TestRetentionAfterAClockJump checks that backups dated in the future neither displace new ones nor are
 // pruned, and do not make the schedule count as current.
 func TestRetentionAfterAClockJump(t *testing.T) {
-	c := newClock(t, "0 * * * *", "", "2026-01-01T00:30:00Z")
+	c := newScheduleSim(t, "0 * * * *", "", "2026-01-01T00:30:00Z")
 	c.w.Retention = &Retention{KeepLast: 2}
 	c.until("2026-01-01T03:00:00Z")
 	c.w.Now = at(t, "2036-01-01T00:00:00Z")
 	c.until("2036-01-01T02:00:00Z")
 	c.w.Now = at(t, "2026-01-01T03:30:00Z")
 	c.until("2026-01-01T06:00:00Z")
-	if got := c.left(); !slices.Equal(got, []string{"202601010500", "202601010600", "203601010100", "203601010200"}) {
+	if got := c.remaining(); !slices.Equal(got, []string{"202601010500", "202601010600", "203601010100", "203601010200"}) {
 		t.Errorf("left are %q", got)
 	}
 	c.w.Now = at(t, "2026-01-01T09:00:00Z")
-	if got := CurrencyOf(c.w); got.Reason != "BackupMissing" {
+	if got := CheckFreshness(c.w); got.Reason != "BackupMissing" {
 		t.Errorf("three hours later, with backups from the future: %+v", got)
 	}
 }
@@ -294,52 +294,52 @@ func TestRetentionAfterAClockJump(t *testing.T) {
 // A lost cluster is recreated empty, and its schedule continues. The last backup of the lost cluster is kept
 // until the user deletes it, and the schedule reports this.
 func TestRetentionAfterALostCluster(t *testing.T) {
-	c := newClock(t, "0 3 * * *", "", "2026-01-01T00:00:00Z")
+	c := newScheduleSim(t, "0 3 * * *", "", "2026-01-01T00:00:00Z")
 	c.w.Retention, c.cluster = &Retention{KeepLast: 3}, "lost"
 	c.until("2026-01-05T04:00:00Z")
 	c.cluster = "empty"
 	c.until("2026-01-20T04:00:00Z")
-	if got := c.left(); !slices.Equal(got, []string{"202601050300", "202601180300", "202601190300", "202601200300"}) {
+	if got := c.remaining(); !slices.Equal(got, []string{"202601050300", "202601180300", "202601190300", "202601200300"}) {
 		t.Errorf("left are %q", got)
 	}
-	got := CurrencyOf(c.w)
+	got := CheckFreshness(c.w)
 	if !got.Current || got.Reason != ClusterChanged || !strings.Contains(got.Message, "backup s-202601050300 is the last one from before the cluster was recreated") {
 		t.Errorf("says %+v", got)
 	}
 }
 
 func TestFailedBackupsAreBounded(t *testing.T) {
-	c := newClock(t, "0 * * * *", "", "2026-01-01T00:30:00Z")
+	c := newScheduleSim(t, "0 * * * *", "", "2026-01-01T00:30:00Z")
 	c.w.Retention = &Retention{KeepLast: 1}
 	c.until("2026-01-01T01:30:00Z")
 	c.fails = true
 	c.until("2026-01-01T23:30:00Z")
-	if got := c.left(); !slices.Equal(got, []string{"202601010100"}) {
+	if got := c.remaining(); !slices.Equal(got, []string{"202601010100"}) {
 		t.Errorf("the last good backup is gone: left are %q", got)
 	}
-	if n := len(c.w.newestFirst(Failed)); n != keepFailed {
-		t.Errorf("%d failed backups are left, want %d", n, keepFailed)
+	if n := len(c.w.newestFirst(Failed)); n != maxFailedBackups {
+		t.Errorf("%d failed backups are left, want %d", n, maxFailedBackups)
 	}
 }
 
 // TestLastGoodBackupIsKept runs schedules with random retention, failures and clock jumps. Once a backup has
 // completed, a complete backup must always exist.
-func TestLastGoodBackupStays(t *testing.T) {
+func TestLastGoodBackupIsKept(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
 	for range 200 {
-		c := newClock(t, fmt.Sprintf("%d */%d * * *", random.IntN(60), 1+random.IntN(12)), "America/New_York", "2026-10-01T00:00:00Z")
+		c := newScheduleSim(t, fmt.Sprintf("%d */%d * * *", random.IntN(60), 1+random.IntN(12)), "America/New_York", "2026-10-01T00:00:00Z")
 		c.w.Retention = &Retention{
 			KeepLast: random.IntN(3), Daily: random.IntN(3), Weekly: random.IntN(2), Monthly: random.IntN(2), MinKeep: random.IntN(3),
 		}
-		c.w.Replace, c.takes = random.IntN(2) == 0, time.Duration(random.IntN(300))*time.Minute
+		c.w.Replace, c.duration = random.IntN(2) == 0, time.Duration(random.IntN(300))*time.Minute
 		good := false
 		for range 60 {
 			c.fails = random.IntN(3) == 0
 			c.w.Now = c.w.Now.Add(time.Duration(random.IntN(72*60)-12*60) * time.Minute)
 			c.settle()
-			left := len(c.left())
+			left := len(c.remaining())
 			if good && left == 0 {
 				t.Fatalf("retention %+v has left nothing", *c.w.Retention)
 			}
@@ -348,7 +348,7 @@ func TestLastGoodBackupStays(t *testing.T) {
 	}
 }
 
-func TestBadTimetables(t *testing.T) {
+func TestInvalidCronSchedules(t *testing.T) {
 	for _, tc := range []struct{ line, zone, says string }{
 		{"61 * * * *", "", "spec.schedule is 61 * * * *, which is not a valid cron expression"},
 		{"0 0 * * MOON", "", "spec.schedule is 0 0 * * MOON"},
@@ -356,18 +356,18 @@ func TestBadTimetables(t *testing.T) {
 		{"0 0 30 2 *", "", "spec.schedule is 0 0 30 2 *, which never matches any date"},
 		{"@daily", "Europe/Atlantis", "spec.timeZone is Europe/Atlantis, which is not an IANA time zone"},
 	} {
-		if _, err := ParseTimetable(tc.line, tc.zone); err == nil || !strings.HasPrefix(err.Error(), tc.says) {
+		if _, err := ParseCronSchedule(tc.line, tc.zone); err == nil || !strings.HasPrefix(err.Error(), tc.says) {
 			t.Errorf("%q in %q: got %v, want %q", tc.line, tc.zone, err, tc.says)
 		}
 	}
 }
 
-func TestCurrency(t *testing.T) {
-	c := newClock(t, "0 3 * * *", "", "2026-01-01T00:00:00Z")
+func TestCheckFreshness(t *testing.T) {
+	c := newScheduleSim(t, "0 3 * * *", "", "2026-01-01T00:00:00Z")
 	expect := func(now, reason string, judged, current bool) {
 		t.Helper()
 		c.w.Now = at(t, now)
-		if got := CurrencyOf(c.w); got.Reason != reason || got.Judged != judged || got.Current != current {
+		if got := CheckFreshness(c.w); got.Reason != reason || got.Applicable != judged || got.Current != current {
 			t.Errorf("at %s: %+v, want %s judged %t current %t", now, got, reason, judged, current)
 		}
 	}
@@ -381,7 +381,7 @@ func TestCurrency(t *testing.T) {
 	c.fails = true
 	c.until("2026-01-02T05:00:00Z")
 	expect("2026-01-02T05:00:00Z", "BackupFailed", true, false)
-	if m := CurrencyOf(c.w).Message; !strings.HasSuffix(m, "backup s-202601020300 failed: DestinationFull") {
+	if m := CheckFreshness(c.w).Message; !strings.HasSuffix(m, "backup s-202601020300 failed: DestinationFull") {
 		t.Errorf("says %q", m)
 	}
 	c.w.Suspended = true
@@ -390,14 +390,14 @@ func TestCurrency(t *testing.T) {
 
 // The newest backup of each previous cluster is kept, but a cluster that is restored daily must not fill the
 // destination with them.
-func TestBackupsOfEarlierClustersAreFew(t *testing.T) {
-	c := newClock(t, "0 0 * * *", "", "2026-01-01T12:00:00Z")
+func TestBackupsOfPreviousClustersAreBounded(t *testing.T) {
+	c := newScheduleSim(t, "0 0 * * *", "", "2026-01-01T12:00:00Z")
 	c.w.Retention = &Retention{KeepLast: 1}
 	for day := 2; day < 12; day++ {
 		c.cluster = fmt.Sprint("cluster-", day)
 		c.until(fmt.Sprintf("2026-01-%02dT12:00:00Z", day))
 	}
-	if n := len(c.w.Backups); n != keptClusters {
-		t.Errorf("%d backups are kept, want %d", n, keptClusters)
+	if n := len(c.w.Backups); n != maxRetainedClusters {
+		t.Errorf("%d backups are kept, want %d", n, maxRetainedClusters)
 	}
 }

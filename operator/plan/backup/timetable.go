@@ -8,7 +8,7 @@ import (
 )
 
 // CronSchedule is a cron expression in a time zone.
-type Timetable struct {
+type CronSchedule struct {
 	schedule cron.Schedule
 	zone     *time.Location
 }
@@ -17,45 +17,45 @@ var parser = cron.NewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cr
 
 // ParseCronSchedule parses a cron expression and a time zone name, which defaults to UTC. An expression that
 // never fires is an error.
-func ParseTimetable(line, zone string) (Timetable, error) {
+func ParseCronSchedule(expr, zone string) (CronSchedule, error) {
 	if zone == "" {
 		zone = "UTC"
 	}
 	location, err := time.LoadLocation(zone)
 	if err != nil {
-		return Timetable{}, fmt.Errorf("spec.timeZone is %s, which is not an IANA time zone; use a name such as UTC or Europe/Berlin", zone)
+		return CronSchedule{}, fmt.Errorf("spec.timeZone is %s, which is not an IANA time zone; use a name such as UTC or Europe/Berlin", zone)
 	}
-	schedule, err := parser.Parse(line)
+	schedule, err := parser.Parse(expr)
 	if err != nil {
-		return Timetable{}, fmt.Errorf("spec.schedule is %s, which is not a valid cron expression: %w; use an expression such as 30 "+
-			"2 * * * for 02:30 every day", line, err)
+		return CronSchedule{}, fmt.Errorf("spec.schedule is %s, which is not a valid cron expression: %w; use an expression such as 30 "+
+			"2 * * * for 02:30 every day", expr, err)
 	}
-	t := Timetable{schedule: schedule, zone: location}
+	t := CronSchedule{schedule: schedule, zone: location}
 	if t.Next(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
-		return Timetable{}, fmt.Errorf("spec.schedule is %s, which never matches any date", line)
+		return CronSchedule{}, fmt.Errorf("spec.schedule is %s, which never matches any date", expr)
 	}
 	return t, nil
 }
 
 // Next returns the first scheduled time after the given time, or zero if there is none.
-func (t Timetable) Next(after time.Time) time.Time { return t.schedule.Next(after.In(t.zone)) }
+func (t CronSchedule) Next(after time.Time) time.Time { return t.schedule.Next(after.In(t.zone)) }
 
 // Latest returns the last scheduled time in (after, until], or zero if there is none. It searches backwards
 // from until in growing windows, because iterating over a year of a per-minute schedule would take too long.
-func (t Timetable) Latest(after, until time.Time) time.Time {
+func (t CronSchedule) Latest(after, until time.Time) time.Time {
 	for back := time.Hour; ; back *= 4 {
 		from := until.Add(-back)
 		last := !from.After(after)
 		if last {
 			from = after
 		}
-		if found := t.walk(from, until); !found.IsZero() || last {
+		if found := t.lastInRange(from, until); !found.IsZero() || last {
 			return found
 		}
 	}
 }
 
-func (t Timetable) walk(after, until time.Time) time.Time {
+func (t CronSchedule) lastInRange(after, until time.Time) time.Time {
 	var found time.Time
 	for at := t.Next(after); !at.IsZero() && !at.After(until); at = t.Next(at) {
 		found = at
@@ -64,9 +64,9 @@ func (t Timetable) walk(after, until time.Time) time.Time {
 }
 
 // day, week and month return a key for the calendar period that contains a time, in the schedule's time zone.
-func (t Timetable) day(at time.Time) string { return at.In(t.zone).Format(time.DateOnly) }
-func (t Timetable) week(at time.Time) string {
+func (t CronSchedule) day(at time.Time) string { return at.In(t.zone).Format(time.DateOnly) }
+func (t CronSchedule) week(at time.Time) string {
 	year, week := at.In(t.zone).ISOWeek()
 	return fmt.Sprintf("%d-W%02d", year, week)
 }
-func (t Timetable) month(at time.Time) string { return at.In(t.zone).Format("2006-01") }
+func (t CronSchedule) month(at time.Time) string { return at.In(t.zone).Format("2006-01") }

@@ -14,7 +14,7 @@ import (
 )
 
 // State is the observed state from which Next decides about a MetaStoreBackup.
-type World struct {
+type State struct {
 	// Now is the time of the observation. Decisions read no other clock.
 	Now    time.Time
 	Limits Limits
@@ -34,51 +34,51 @@ type World struct {
 	DeletingAt time.Time
 	// DeleteArtifact is true if the artifact should be deleted with the object, and HasFinalizer if the
 	// object has the finalizer for that.
-	DeleteArtifact, Finalizer bool
+	DeleteArtifact, HasFinalizer bool
 
 	// Blocker, if not nil, is why the backup cannot start.
-	Hindrance *Hindrance
+	Blocker *Blocker
 	// PVCMissing is true if the destination PVC has to be created first.
-	ClaimMissing bool
+	PVCMissing bool
 	// PVCGone is true if the destination PVC, and with it the artifact, no longer exists.
-	ClaimGone bool
+	PVCGone bool
 
 	// OtherBackupRemains is true if the same cluster has another complete backup that is not being deleted.
 	// It is observed before DeleteJob is created.
-	OtherStays bool
+	OtherBackupRemains bool
 	// MaybeForeign is true if the artifact may belong to a cluster with the same namespace and name in
 	// another Kubernetes cluster. Older operators stored both under the same path, and treated an existing
 	// artifact as their own. It is observed together with OtherBackupRemains.
-	Foreign bool
+	MaybeForeign bool
 	// MayHavePartialOutput is true if the backup Job is gone without a known result, and may have left files
 	// under the backup's unique path. The deletion keeps them if they form a complete backup.
-	Leftovers bool
+	MayHavePartialOutput bool
 
 	// BackupJob writes the artifact, and DeleteJob deletes it. Each is nil if the Job does not exist.
-	Take, Delete *Job
+	BackupJob, DeleteJob *Job
 	// UniquePath is true if no other backup can use the artifact path that BackupJob writes to.
-	OwnPlace bool
+	UniquePath bool
 	// AppliedIndexAtStart is the highest applied index of any member when BackupJob was created, or 0 if
 	// unknown.
-	AppliedBefore int64
+	AppliedIndexAtStart int64
 }
 
 // Limits holds the timeouts that are not configurable in the spec.
 type Limits struct {
 	// MissingInputTimeout is how long an object that the spec references, such as a Secret, may be missing.
-	Inputs time.Duration
+	MissingInputTimeout time.Duration
 	// DeletionTimeout is how long the deletion of an artifact may take.
-	Deletion time.Duration
+	DeletionTimeout time.Duration
 	// BulkDeleteWindow is how long a command may take to delete many backups. Until it has passed, the
 	// operator cannot know which other backups remain.
-	Together time.Duration
+	BulkDeleteWindow time.Duration
 	// DeadlineGrace is how long after its deadline a Job may take to report its failure.
-	Overtime time.Duration
+	DeadlineGrace time.Duration
 }
 
 // DefaultLimits returns the limits used in production.
 func DefaultLimits() Limits {
-	return Limits{Inputs: 5 * time.Minute, Deletion: 15 * time.Minute, Together: 10 * time.Second, Overtime: time.Minute}
+	return Limits{MissingInputTimeout: 5 * time.Minute, DeletionTimeout: 15 * time.Minute, BulkDeleteWindow: 10 * time.Second, DeadlineGrace: time.Minute}
 }
 
 // Outcome is the result of a finished backup. It is empty while the backup is unfinished.
@@ -90,11 +90,11 @@ const (
 )
 
 // Blocker is a reason why a backup or an archiver cannot start.
-type Hindrance struct {
+type Blocker struct {
 	Reason, Message string
 	// NeedsUser is true if an object that the spec references is missing, and only the user can create it.
 	// Other blockers may clear by themselves before the deadline.
-	Input bool
+	NeedsUser bool
 }
 
 // Job is the observed state of a Job and its pods.
@@ -109,10 +109,10 @@ type Job struct {
 	Result *Result
 	// PodProblem explains why the newest pod is not running, and PodProblemReason is the matching condition
 	// reason. Both are empty if there is no problem.
-	Trouble, TroubleReason string
+	PodProblem, PodProblemReason string
 }
 
-func (j *Job) ended() bool { return j != nil && (j.Complete || j.Failed) }
+func (j *Job) finished() bool { return j != nil && (j.Complete || j.Failed) }
 
 // Action is a step that the controller takes for a backup. Each is a single idempotent API call. The values
 // appear in events and logs.
@@ -124,14 +124,14 @@ const (
 	// AddFinalizer delays the deletion of the object until its artifact is deleted.
 	AddFinalizer Action = "AddFinalizer"
 	// RemoveFinalizer allows the deletion of the object to complete.
-	DropFinalizer Action = "DropFinalizer"
+	RemoveFinalizer Action = "DropFinalizer"
 	// CreatePVC creates the destination PVC.
-	CreateClaim Action = "CreateClaim"
+	CreatePVC Action = "CreateClaim"
 	// StartBackupJob creates the Job that writes the artifact, and RemoveBackupJob deletes that Job.
-	CreateTake Action = "CreateTake"
-	DropTake   Action = "DropTake"
+	StartBackupJob  Action = "CreateTake"
+	RemoveBackupJob Action = "DropTake"
 	// StartDeleteJob creates the Job that deletes the artifact.
-	CreateDelete Action = "CreateDelete"
+	StartDeleteJob Action = "CreateDelete"
 	// DeleteBackup deletes the MetaStoreBackup.
 	DeleteBackup Action = "DeleteBackup"
 )
@@ -148,5 +148,5 @@ type Decision struct {
 	// Warning is true if the event should have the type Warning.
 	Warning bool
 	// RequeueAt is the latest time for the next reconcile. If it is zero, only a change triggers one.
-	Wake time.Time
+	RequeueAt time.Time
 }

@@ -17,7 +17,7 @@ type Alarm struct {
 // corruptMembers handles CORRUPT alarms, which the members raise after comparing their data. It removes the
 // members whose data differs from the majority and then disarms the alarms. The cluster rejects reads and
 // writes until the alarms are disarmed, even after the corrupt member is removed.
-func corruptMembers(w *World) *Decision {
+func corruptMembers(w *State) *Decision {
 	corrupt := map[MemberID]bool{}
 	for _, a := range w.Alarms {
 		if a.Type == v1alpha1.AlarmCorrupt {
@@ -27,31 +27,31 @@ func corruptMembers(w *World) *Decision {
 	if len(corrupt) == 0 {
 		return nil
 	}
-	var named []Member
-	voters, good := 0, 0
+	var corruptList []Member
+	voters, consistent := 0, 0
 	for _, m := range w.Members {
 		if corrupt[m.ID] {
-			named = append(named, m)
-		} else if !m.Learner && m.Answers {
-			good++
+			corruptList = append(corruptList, m)
+		} else if !m.Learner && m.Responsive {
+			consistent++
 		}
 		if !m.Learner {
 			voters++
 		}
 	}
 	switch {
-	case corrupt[0] || good < majority(voters):
-		return w.waitSinceReported(replace, -1, 0, ReasonDataCorrupt,
+	case corrupt[0] || consistent < majority(voters):
+		return w.waitWithTimeout(opReplace, -1, 0, ReasonDataCorrupt,
 			"the members' data is inconsistent and no majority agrees, so reads and writes are rejected; restore a backup, or "+
 				"determine which members have the correct data, remove the others and disarm the alarm")
-	case len(named) > 0:
-		return w.replaceCorrupt(named[0], corrupt)
+	case len(corruptList) > 0:
+		return w.replaceCorrupt(corruptList[0], corrupt)
 	}
 	for _, a := range w.Alarms {
 		if a.Type == v1alpha1.AlarmCorrupt {
 			s := step(Disarm, -1)
 			s.Alarm = a
-			return act(replace, -1, s, ReasonDataCorrupt, "disarming the CORRUPT alarm: corrupt member %x was removed and the remaining members are consistent", uint64(a.Member))
+			return act(opReplace, -1, s, ReasonDataCorrupt, "disarming the CORRUPT alarm: corrupt member %x was removed and the remaining members are consistent", uint64(a.Member))
 		}
 	}
 	return nil
@@ -60,25 +60,25 @@ func corruptMembers(w *World) *Decision {
 // replaceCorrupt removes a member whose data differs from the majority. If that member is the leader,
 // leadership is transferred first. transferLeadership cannot be used for this, because no member is ready
 // while the alarm is active.
-func (w *World) replaceCorrupt(m Member, corrupt map[MemberID]bool) *Decision {
+func (w *State) replaceCorrupt(m Member, corrupt map[MemberID]bool) *Decision {
 	switch {
 	case m.Ordinal < 0:
-		return w.waitSinceReported(replace, -1, 0, ReasonDataCorrupt, "member %x has inconsistent data but is not managed by the "+
+		return w.waitWithTimeout(opReplace, -1, 0, ReasonDataCorrupt, "member %x has inconsistent data but is not managed by the "+
 			"operator; remove it manually", uint64(m.ID))
 	case w.Spec.Repair.Manual:
-		return w.waitSinceReported(replace, m.Ordinal, 0, ReasonDataCorrupt, "the data of member %d is inconsistent with the other members; %s", m.Ordinal, byHand)
+		return w.waitWithTimeout(opReplace, m.Ordinal, 0, ReasonDataCorrupt, "the data of member %d is inconsistent with the other members; %s", m.Ordinal, manualRepairAdvice)
 	}
 	if m.Leader {
-		for _, heir := range w.Members {
-			if heir.Learner || !heir.Answers || corrupt[heir.ID] || heir.Lag > w.Limits.MaxLag {
+		for _, transferee := range w.Members {
+			if transferee.Learner || !transferee.Responsive || corrupt[transferee.ID] || transferee.Lag > w.Limits.MaxLag {
 				continue
 			}
-			s := step(MoveLeader, heir.Ordinal)
-			s.Member = heir.ID
-			return act(replace, m.Ordinal, s, ReasonDataCorrupt, "the leader, member %d, has inconsistent data; transferring leadership to member %d", m.Ordinal, heir.Ordinal)
+			s := step(MoveLeader, transferee.Ordinal)
+			s.Member = transferee.ID
+			return act(opReplace, m.Ordinal, s, ReasonDataCorrupt, "the leader, member %d, has inconsistent data; transferring leadership to member %d", m.Ordinal, transferee.Ordinal)
 		}
 	}
-	return act(replace, m.Ordinal, removal(m), ReasonDataCorrupt, "the data of member %d is inconsistent with the majority; replacing the member", m.Ordinal)
+	return act(opReplace, m.Ordinal, removeMemberStep(m), ReasonDataCorrupt, "the data of member %d is inconsistent with the majority; replacing the member", m.Ordinal)
 }
 
 // noSpace handles a NOSPACE alarm. It compacts the revision history, which deletes no keys, defragments each
@@ -88,7 +88,7 @@ func (w *World) replaceCorrupt(m Member, corrupt map[MemberID]bool) *Decision {
 //
 // If the live data itself is too large, the volumes are expanded where the spec allows it. The quota grows
 // with the volume and takes effect when a member restarts.
-func noSpace(w *World) *Decision {
+func noSpace(w *State) *Decision {
 	var alarm *Alarm
 	for i, a := range w.Alarms {
 		if a.Type == v1alpha1.AlarmNoSpace {
@@ -100,82 +100,84 @@ func noSpace(w *World) *Decision {
 	}
 	var full []Member
 	for _, m := range w.Members {
-		if m.Answers && m.full() {
+		if m.Responsive && m.nearQuota() {
 			full = append(full, m)
 		}
 	}
 	disarm := step(Disarm, -1)
 	disarm.Alarm = *alarm
 	if len(full) == 0 {
-		return act(freeing, -1, disarm, ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota")
+		return act(opFreeSpace, -1, disarm, ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota")
 	}
 	for _, m := range full {
-		if !m.Compacted && !w.inRound(reasonHistory, reasonFragments, reasonGivingBack) {
-			d := act(freeing, m.Ordinal, step(Compact, m.Ordinal), reasonHistory, "member %d uses %d bytes of its %d-byte quota; "+
+		if !m.Compacted && !w.inReclaimPhase(reasonCompacting, reasonDefragPending, reasonDefragmenting) {
+			d := act(opFreeSpace, m.Ordinal, step(Compact, m.Ordinal), reasonCompacting, "member %d uses %d bytes of its %d-byte quota; "+
 				"compacting the revision history (no keys are deleted)", m.Ordinal, m.DBBytes, m.QuotaBytes)
 			d.ReasonIfFailed = "CompactionFailed" // not part of a reclaim cycle, so the next reconcile retries
 			return d
 		}
 	}
-	if d, coming := w.largerQuotaComes(); coming {
+	if d, pending := w.pendingQuotaIncrease(); pending {
 		return d
 	}
 	if d := w.defragment(full); d != nil {
 		return d
 	}
 	for _, m := range full {
-		if m.usesAll() {
+		if m.inUseNearQuota() {
 			return w.raiseQuota(m)
 		}
 	}
-	return act(freeing, -1, disarm, ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota; unused space will be reclaimed later")
+	return act(opFreeSpace, -1, disarm, ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota; unused space will be reclaimed later")
 }
 
 // Reasons reported during one cycle of reclaiming space: the history is compacted, then each member is
 // defragmented. Keys deleted in the meantime create new history, which the next cycle compacts.
 const (
-	reasonHistory    = "HistoryKept"
-	reasonFragments  = "Fragmented"
-	reasonGivingBack = "GivingBack"
+	reasonCompacting    = "HistoryKept"
+	reasonDefragPending = "Fragmented"
+	reasonDefragmenting = "GivingBack"
 )
 
-func (w *World) inRound(reasons ...string) bool {
-	return w.Operation.Type == freeing && slices.Contains(reasons, w.Operation.Reason)
+func (w *State) inReclaimPhase(reasons ...string) bool {
+	return w.Operation.Type == opFreeSpace && slices.Contains(reasons, w.Operation.Reason)
 }
 
 // nearQuota reports whether the database size has reached 90% of the quota.
-func (m Member) full() bool { return m.QuotaBytes > 0 && m.DBBytes >= m.QuotaBytes-m.QuotaBytes/10 }
+func (m Member) nearQuota() bool {
+	return m.QuotaBytes > 0 && m.DBBytes >= m.QuotaBytes-m.QuotaBytes/10
+}
 
 // inUseNearQuota reports whether the data in use has reached 90% of the quota.
-func (m Member) usesAll() bool { return m.UsedBytes >= m.QuotaBytes-m.QuotaBytes/10 }
+func (m Member) inUseNearQuota() bool { return m.UsedBytes >= m.QuotaBytes-m.QuotaBytes/10 }
 
 // defragment defragments each member that is near its quota, sequentially and once per cycle. The space
 // gained is only known afterwards, because an engine may still count deleted rows as in use.
 //
 // Each defragmentation is recorded in the status before the RPC is sent. If the RPC fails or the operator
 // restarts, the same member is retried for up to DefragmentTimeout before the next member is tried.
-func (w *World) defragment(full []Member) *Decision {
+func (w *State) defragment(full []Member) *Decision {
 	o := w.Operation
-	if (o.Type == freeing || o.Type == growing) && o.Reason == ReasonNoSpace {
+	if (o.Type == opFreeSpace || o.Type == opGrowStorage) && o.Reason == ReasonNoSpace {
 		return nil // this cycle has finished
 	}
-	announced, taken := w.inRound(reasonFragments), w.inRound(reasonGivingBack)
+	pending, started := w.inReclaimPhase(reasonDefragPending), w.inReclaimPhase(reasonDefragmenting)
 	until := o.StartedAt.Add(w.Limits.DefragmentInterval)
-	if announced {
-		until = o.StartedAt.Add(w.Limits.DefragmentTurn)
+	if pending {
+		until = o.StartedAt.Add(w.Limits.DefragmentTimeout)
 	}
 	slices.SortFunc(full, func(a, b Member) int { return cmp.Compare(a.Ordinal, b.Ordinal) })
 	for _, m := range full {
-		const sentence = "defragmenting member %d to reclaim unused space (database size: %d bytes)"
-		switch turn := m.Ordinal == o.Ordinal && w.Now.Before(until); {
-		case announced && turn:
-			d := act(freeing, m.Ordinal, step(Defragment, m.Ordinal), reasonGivingBack, sentence, m.Ordinal, m.DBBytes)
-			d.ReasonIfFailed = reasonFragments
+		const message = "defragmenting member %d to reclaim unused space (database size: %d bytes)"
+		switch isCurrent := m.Ordinal == o.Ordinal && w.Now.Before(until); {
+		case pending && isCurrent:
+			d := act(opFreeSpace, m.Ordinal, step(Defragment, m.Ordinal), reasonDefragmenting, message, m.Ordinal, m.DBBytes)
+			d.ReasonIfFailed = reasonDefragPending
 			return d
-		case taken && turn:
-			return wait(freeing, m.Ordinal, until, reasonGivingBack, sentence, m.Ordinal, m.DBBytes)
-		case !announced && !taken || m.Ordinal > o.Ordinal:
-			return w.waitSinceReported(freeing, m.Ordinal, w.Limits.DefragmentTurn, reasonFragments, sentence, m.Ordinal, m.DBBytes)
+		case started && isCurrent:
+			return wait(opFreeSpace, m.Ordinal, until, reasonDefragmenting, message, m.Ordinal, m.DBBytes)
+		case !pending && !started || m.Ordinal > o.Ordinal:
+			return w.waitWithTimeout(opFreeSpace, m.Ordinal, w.Limits.DefragmentTimeout, reasonDefragPending, message, m.Ordinal, m.DBBytes)
 		}
 	}
 	return nil
@@ -184,31 +186,31 @@ func (w *World) defragment(full []Member) *Decision {
 // pendingQuotaIncrease reports whether the quota is about to increase, either because a volume is being
 // expanded or because pods need a restart to pick up a new quota. The rollingUpdate stage performs those
 // restarts.
-func (w *World) largerQuotaComes() (d *Decision, coming bool) {
+func (w *State) pendingQuotaIncrease() (d *Decision, pending bool) {
 	for _, m := range w.Members {
-		why := w.Pods[m.Ordinal].NeedsRestart
-		if why == "" || w.Pods[m.Ordinal].Terminating {
+		cause := w.Pods[m.Ordinal].NeedsRestart
+		if cause == "" || w.Pods[m.Ordinal].Terminating {
 			continue
 		}
 		if w.Spec.OnDelete {
-			return w.waitSinceReported(freeing, m.Ordinal, 0, ReasonNoSpace,
-				"member %d needs a restart %s, but spec.update.strategy is OnDelete; delete its pod", m.Ordinal, why), true
+			return w.waitWithTimeout(opFreeSpace, m.Ordinal, 0, ReasonNoSpace,
+				"member %d needs a restart %s, but spec.update.strategy is OnDelete; delete its pod", m.Ordinal, cause), true
 		}
 		return nil, true
 	}
-	if ordinal, ok := w.growingVolume(); ok && !w.Volumes[ordinal].Stuck {
-		return w.waitSinceReported(growing, ordinal, w.Limits.StartTimeout, "VolumeGrows", "waiting for the volume of member %d to be expanded", ordinal), true
+	if ordinal, ok := w.expandingVolume(); ok && !w.Volumes[ordinal].ExpansionStuck {
+		return w.waitWithTimeout(opGrowStorage, ordinal, w.Limits.StartTimeout, "VolumeGrows", "waiting for the volume of member %d to be expanded", ordinal), true
 	}
 	return nil, false
 }
 
 // raiseQuota handles live data that exceeds the quota. If the spec allows it, raiseQuota expands the volumes,
 // which also raises the quota.
-func (w *World) raiseQuota(m Member) *Decision {
-	if next := w.nextSize(); next > 0 && w.Spec.QuotaFollowsVolume {
-		return w.growTo(m.Ordinal, next, ReasonNoSpace)
+func (w *State) raiseQuota(m Member) *Decision {
+	if next := w.nextAutoGrowBytes(); next > 0 && w.Spec.QuotaFollowsVolume {
+		return w.expandVolumesTo(m.Ordinal, next, ReasonNoSpace)
 	}
-	return w.waitSinceReported(freeing, m.Ordinal, 0, ReasonNoSpace,
+	return w.waitWithTimeout(opFreeSpace, m.Ordinal, 0, ReasonNoSpace,
 		"member %d uses %d bytes of its %d-byte quota and no space can be reclaimed; delete keys, or increase "+
 			"spec.server.quotaBackendBytes or spec.storage.size (spec.storage.autoGrow does this automatically)",
 		m.Ordinal, m.DBBytes, m.QuotaBytes)
@@ -216,8 +218,8 @@ func (w *World) raiseQuota(m Member) *Decision {
 
 // nextAutoGrowBytes returns the next size for automatic volume expansion, or 0 if the volumes cannot be
 // expanded or the previous expansion is still in progress.
-func (w *World) nextSize() int64 {
-	if _, ok := w.growingVolume(); ok {
+func (w *State) nextAutoGrowBytes() int64 {
+	if _, ok := w.expandingVolume(); ok {
 		return 0
 	}
 	for ordinal, v := range w.Volumes {
@@ -233,8 +235,8 @@ func (w *World) nextSize() int64 {
 }
 
 // expandingVolume returns the ordinal of a volume whose capacity is still below its PVC's request.
-func (w *World) growingVolume() (ordinal int, ok bool) {
-	for _, ordinal := range sorted(w.Volumes) {
+func (w *State) expandingVolume() (ordinal int, ok bool) {
+	for _, ordinal := range sortedOrdinals(w.Volumes) {
 		if v := w.Volumes[ordinal]; ordinal < w.StatefulSet.Replicas && v.CapacityBytes < v.RequestBytes {
 			return ordinal, true
 		}
@@ -242,8 +244,8 @@ func (w *World) growingVolume() (ordinal int, ok bool) {
 	return 0, false
 }
 
-func (w *World) growTo(ordinal int, bytes int64, reason string) *Decision {
+func (w *State) expandVolumesTo(ordinal int, bytes int64, reason string) *Decision {
 	s := step(GrowVolume, ordinal)
 	s.Bytes = bytes
-	return act(growing, ordinal, s, reason, "expanding the volumes from %d to %d bytes because they are too small", w.Spec.VolumeBytes, bytes)
+	return act(opGrowStorage, ordinal, s, reason, "expanding the volumes from %d to %d bytes because they are too small", w.Spec.VolumeBytes, bytes)
 }

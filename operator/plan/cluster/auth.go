@@ -4,61 +4,61 @@ package cluster
 type Auth struct {
 	// Desired is true if the spec enables authentication. PasswordAvailable is true if the root password
 	// could be read from the user's Secret.
-	Wanted, Ready bool
+	Desired, PasswordAvailable bool
 	// EnabledByOperator is true if the operator has enabled authentication, or was about to.
 	EnabledByOperator bool
 	// Known is true if the members have reported their authentication status, and Enabled is that status.
 	Known, Enabled bool
 	// PasswordAccepted is true if the members accept one of the root passwords that the operator holds.
 	// PasswordCurrent is true if the accepted password is the desired one.
-	Accepted, Current bool
+	PasswordAccepted, PasswordCurrent bool
 	// Reason and Problem are the condition reason and message (including the remedy) of an authentication
 	// problem. Problem is empty if there is none.
-	Reason, Trouble string
+	Reason, Problem string
 }
 
 // credentialProblems reports problems with the root password. It does not block later stages, which keep
 // working as long as the members accept the operator's credentials.
-func credentialProblems(w *World, blocked *[]Blocked) *verdict {
-	if w.Auth.Trouble != "" {
-		*blocked = append(*blocked, Blocked{Reason: w.Auth.Reason, Message: w.Auth.Trouble})
+func credentialProblems(w *State, blocked *[]Blocked) *stageResult {
+	if w.Auth.Problem != "" {
+		*blocked = append(*blocked, Blocked{Reason: w.Auth.Reason, Message: w.Auth.Problem})
 	}
 	return nil
 }
 
 // awaitCredentials prevents a new cluster from starting before its root password is available.
-func (w *World) awaitCredentials() *Decision {
+func (w *State) awaitCredentials() *Decision {
 	switch {
-	case !w.Auth.Wanted || w.Auth.Ready || w.Bootstrapped:
+	case !w.Auth.Desired || w.Auth.PasswordAvailable || w.Bootstrapped:
 		return nil
-	case w.Auth.Trouble != "":
-		return w.waitSinceReported(setup, -1, 0, w.Auth.Reason, "%s", w.Auth.Trouble)
+	case w.Auth.Problem != "":
+		return w.waitWithTimeout(opSetup, -1, 0, w.Auth.Reason, "%s", w.Auth.Problem)
 	}
-	return w.waitSinceReported(setup, -1, w.Limits.ObjectTimeout, ReasonCredentials, "waiting for the root password")
+	return w.waitWithTimeout(opSetup, -1, w.Limits.ObjectTimeout, ReasonCredentialsMissing, "waiting for the root password")
 }
 
 // rejectedCredentials reports the case where the membership is unknown because the members reject the
 // operator's password.
-func refusedCredentials(w *World) *Decision {
-	if w.ListKnown || !w.Auth.Enabled || w.Auth.Accepted || w.Auth.Trouble == "" {
+func rejectedCredentials(w *State) *Decision {
+	if w.MembershipKnown || !w.Auth.Enabled || w.Auth.PasswordAccepted || w.Auth.Problem == "" {
 		return nil
 	}
-	return w.waitSinceReported(findQuorum, -1, 0, w.Auth.Reason, "%s", w.Auth.Trouble)
+	return w.waitWithTimeout(opAwaitQuorum, -1, 0, w.Auth.Reason, "%s", w.Auth.Problem)
 }
 
 // authentication enables or disables authentication and rotates the root password. It never disables
 // authentication that someone else enabled.
-func authentication(w *World) *Decision {
+func authentication(w *State) *Decision {
 	a := w.Auth
 	switch {
 	case !a.Known:
 		return nil
-	case a.Wanted && a.Ready && !a.Enabled:
-		return act(setup, -1, step(EnableAuth, -1), "AuthDiffers", "enabling authentication with the root password from the Secret")
-	case a.Wanted && a.Ready && a.Accepted && !a.Current:
-		return act(setup, -1, step(ChangePassword, -1), "PasswordDiffers", "updating the root password to match the Secret")
-	case !a.Wanted && a.EnabledByOperator && a.Accepted:
-		return act(setup, -1, step(DisableAuth, -1), "AuthDiffers", "disabling authentication")
+	case a.Desired && a.PasswordAvailable && !a.Enabled:
+		return act(opSetup, -1, step(EnableAuth, -1), "AuthDiffers", "enabling authentication with the root password from the Secret")
+	case a.Desired && a.PasswordAvailable && a.PasswordAccepted && !a.PasswordCurrent:
+		return act(opSetup, -1, step(ChangePassword, -1), "PasswordDiffers", "updating the root password to match the Secret")
+	case !a.Desired && a.EnabledByOperator && a.PasswordAccepted:
+		return act(opSetup, -1, step(DisableAuth, -1), "AuthDiffers", "disabling authentication")
 	}
 	return nil
 }

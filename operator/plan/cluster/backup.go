@@ -11,15 +11,15 @@ type Backup struct {
 	Name  string
 	State BackupState
 	// Message is the backup's status message. It is used while the backup is not complete.
-	Why string
+	Message string
 	// MissingRevisions is the number of revisions of the default keyspace that were written after a complete
 	// backup. MissesOtherWrites is true if other keyspaces or users may have changed too.
-	Lacks       int64
-	LacksOthers bool
+	MissingRevisions  int64
+	MissesOtherWrites bool
 	// CompletedAt is when the backup completed, or zero if it has not.
 	CompletedAt time.Time
 	// LastAttempt is true if the limit on automatic backups is reached, so no further one is created.
-	Last bool
+	LastAttempt bool
 }
 
 // BackupState is the phase of a backup.
@@ -33,139 +33,139 @@ const (
 )
 
 // HasAllWrites reports whether a complete backup contains every write to the cluster.
-func (b *Backup) HasAll() bool { return b.Lacks == 0 && !b.LacksOthers }
+func (b *Backup) HasAllWrites() bool { return b.MissingRevisions == 0 && !b.MissesOtherWrites }
 
-func (b *Backup) lacks() string {
-	if b.Lacks == 0 {
+func (b *Backup) describeMissing() string {
+	if b.MissingRevisions == 0 {
 		return "writes to non-default keyspaces or to users"
 	}
-	return fmt.Sprintf("%d revisions", b.Lacks)
+	return fmt.Sprintf("%d revisions", b.MissingRevisions)
 }
 
 // clusterFinalizer adds the finalizer to the cluster if the deletion policy deletes the volumes or a keyspace
 // needs a final backup, and removes it otherwise. The finalizer must be in place before the cluster is
 // deleted. What happens to the volumes is decided by the spec at the time of deletion.
-func clusterFinalizer(w *World) *Decision {
-	wanted := w.Spec.BackupThenDelete || w.Spec.DeleteVolumes || w.KeyspaceBackups.needFinalizer(w.HasFinalizer)
+func clusterFinalizer(w *State) *Decision {
+	desired := w.Spec.BackupThenDelete || w.Spec.DeleteVolumes || w.KeyspaceBackups.needFinalizer(w.HasFinalizer)
 	for _, v := range w.Volumes {
-		wanted = wanted || v.Owned // owner reference set by an older operator version
+		desired = desired || v.Owned // owner reference set by an older operator version
 	}
 	switch {
-	case w.HasFinalizer == wanted:
+	case w.HasFinalizer == desired:
 		return nil
 	case w.HasFinalizer:
-		return act(setup, -1, step(ReleaseDeletion, -1), "DeletionPolicy", "removing the cluster's finalizer because the volumes are retained on deletion")
+		return act(opSetup, -1, step(ReleaseDeletion, -1), "DeletionPolicy", "removing the cluster's finalizer because the volumes are retained on deletion")
 	case w.Spec.BackupThenDelete:
-		return act(setup, -1, step(HoldDeletion, -1), "DeletionPolicy", "adding a finalizer so that the cluster is backed up before deletion")
+		return act(opSetup, -1, step(HoldDeletion, -1), "DeletionPolicy", "adding a finalizer so that the cluster is backed up before deletion")
 	case w.KeyspaceBackups.needFinalizer(false):
-		return act(setup, -1, step(HoldDeletion, -1), "DeletionPolicy", "adding a finalizer so that cluster deletion waits for the "+
+		return act(opSetup, -1, step(HoldDeletion, -1), "DeletionPolicy", "adding a finalizer so that cluster deletion waits for the "+
 			"final backups of its keyspaces")
 	}
-	return act(setup, -1, step(HoldDeletion, -1), "DeletionPolicy", "adding a finalizer so that the operator can clean up the "+
+	return act(opSetup, -1, step(HoldDeletion, -1), "DeletionPolicy", "adding a finalizer so that the operator can clean up the "+
 		"volumes when the cluster is deleted")
 }
 
 // volumeFinalizers adds finalizers to the PVCs if the cluster or one of its keyspaces needs a final backup.
 // Without them, deleting the namespace would delete the PVCs before a backup could start. A PVC that is
 // deleted for any other reason has its finalizer removed immediately.
-func volumeFinalizers(w *World) *Decision {
-	for _, ordinal := range sorted(w.Volumes) {
+func volumeFinalizers(w *State) *Decision {
+	for _, ordinal := range sortedOrdinals(w.Volumes) {
 		switch v := w.Volumes[ordinal]; {
-		case v.Terminating && v.HasFinalizer && !w.NamespaceDeleting && !w.mustStay(ordinal):
-			return act(setup, ordinal, step(ReleaseVolume, ordinal), "VolumeGivenUp", "removing the finalizer from the deleted PVC of ordinal %d", ordinal)
+		case v.Terminating && v.HasFinalizer && !w.NamespaceDeleting && !w.protectsLastCopy(ordinal):
+			return act(opSetup, ordinal, step(ReleaseVolume, ordinal), "VolumeGivenUp", "removing the finalizer from the deleted PVC of ordinal %d", ordinal)
 		case v.Terminating || v.HasFinalizer == (w.Spec.BackupThenDelete || w.KeyspaceBackups.needFinalizer(v.HasFinalizer)):
 			continue
 		case v.HasFinalizer:
 			return w.releaseVolume(ordinal)
 		}
-		return act(setup, ordinal, step(HoldVolume, ordinal), "DeletionPolicy", "adding a finalizer that keeps the PVC of ordinal "+
+		return act(opSetup, ordinal, step(HoldVolume, ordinal), "DeletionPolicy", "adding a finalizer that keeps the PVC of ordinal "+
 			"%d until its data is backed up", ordinal)
 	}
 	return nil
 }
 
-func (w *World) releaseVolume(ordinal int) *Decision {
-	return act(setup, ordinal, step(ReleaseVolume, ordinal), "DeletionPolicy", "removing the backup finalizer from the PVC of ordinal %d", ordinal)
+func (w *State) releaseVolume(ordinal int) *Decision {
+	return act(opSetup, ordinal, step(ReleaseVolume, ordinal), "DeletionPolicy", "removing the backup finalizer from the PVC of ordinal %d", ordinal)
 }
 
 // finalBackup delays the deletion of a cluster until its final backup is complete. The deletion proceeds
 // without a backup if the cluster was never bootstrapped or the user switches to another deletion policy.
-func lastBackup(w *World) *Decision {
+func finalBackup(w *State) *Decision {
 	if d := w.awaitKeyspaceBackups(); d != nil {
 		return d
 	}
-	b := w.LastBackup
+	b := w.FinalBackup
 	switch {
 	case !w.Spec.BackupThenDelete || b == nil:
 		return w.releaseDeletion("no final backup is required")
 	case !w.Bootstrapped:
 		return w.releaseDeletion("skipping the final backup because the cluster was never bootstrapped")
-	case b.State == BackupComplete && b.HasAll() && w.ListKnown:
+	case b.State == BackupComplete && b.HasAllWrites() && w.MembershipKnown:
 		w.Spec.DeleteVolumes = true
 		return w.releaseDeletion("the final backup %s is complete", b.Name)
 	case w.NamespaceDeleting:
-		return wait(deleting, -1, w.Now, ReasonNamespaceDeleted,
+		return wait(opDelete, -1, w.Now, ReasonNamespaceDeleted,
 			"cannot take the final backup because the namespace is being deleted, so the volumes are retained; if you need the data, "+
 				"set the reclaim policy of their PersistentVolumes to Retain; then set spec.deletionPolicy to Delete to let the deletion continue")
 	case len(w.Pods) == 0:
 		// The cluster is hibernated, or foreground deletion has already removed its pods.
-		return wait(deleting, -1, w.Now, ReasonLastBackupFailed,
+		return wait(opDelete, -1, w.Now, ReasonLastBackupFailed,
 			"deletion is blocked because no member is running to take the final backup from; set spec.deletionPolicy to Retain to "+
 				"delete the cluster and keep its volumes, or to Delete to delete both")
 	case b.State == BackupMissing:
-		return act(deleting, -1, makeBackup(b), "LastBackup", "taking a final backup before deleting the cluster")
+		return act(opDelete, -1, createBackupStep(b), "LastBackup", "taking a final backup before deleting the cluster")
 	case b.State == BackupRunning:
-		return w.waitSinceReported(deleting, -1, w.Limits.BackupTimeout, "LastBackup",
-			"waiting for backup %s before deleting the cluster: %s", b.Name, b.Why)
-	case b.State == BackupComplete && b.HasAll():
-		return w.waitSinceReported(deleting, -1, w.Limits.StartTimeout, "LastBackup",
+		return w.waitWithTimeout(opDelete, -1, w.Limits.BackupTimeout, "LastBackup",
+			"waiting for backup %s before deleting the cluster: %s", b.Name, b.Message)
+	case b.State == BackupComplete && b.HasAllWrites():
+		return w.waitWithTimeout(opDelete, -1, w.Limits.StartTimeout, "LastBackup",
 			"deletion is blocked because too few members respond to confirm that the final backup %s contains all writes; bring them "+
 				"back, or set spec.deletionPolicy to Retain or Delete to delete the cluster anyway", b.Name)
 	case b.State == BackupComplete:
-		next := "stop all clients; another backup starts within ten minutes, or immediately if you delete that MetaStoreBackup"
-		if b.Last {
-			next = "no further backup will be taken automatically; stop all clients, then delete that MetaStoreBackup"
+		advice := "stop all clients; another backup starts within ten minutes, or immediately if you delete that MetaStoreBackup"
+		if b.LastAttempt {
+			advice = "no further backup will be taken automatically; stop all clients, then delete that MetaStoreBackup"
 		}
-		return wait(deleting, -1, w.Now, ReasonLastBackupFailed,
+		return wait(opDelete, -1, w.Now, ReasonLastBackupFailed,
 			"deletion is blocked because the data has changed: the final backup %s is missing %s; %s, or set spec.deletionPolicy to "+
-				"Retain or Delete to delete the cluster anyway", b.Name, b.lacks(), next)
+				"Retain or Delete to delete the cluster anyway", b.Name, b.describeMissing(), advice)
 	}
-	return wait(deleting, -1, w.Now, ReasonLastBackupFailed,
+	return wait(opDelete, -1, w.Now, ReasonLastBackupFailed,
 		"deletion is blocked because the final backup %s failed: %s; delete that MetaStoreBackup to retry, or set "+
-			"spec.deletionPolicy to Retain or Delete to delete the cluster without a backup", b.Name, b.Why)
+			"spec.deletionPolicy to Retain or Delete to delete the cluster without a backup", b.Name, b.Message)
 }
 
 // releaseDeletion updates the owner references and finalizers of the PVCs, and then removes the cluster's
 // finalizer.
-func (w *World) releaseDeletion(format string, args ...any) *Decision {
+func (w *State) releaseDeletion(format string, args ...any) *Decision {
 	if d := volumeOwners(w); d != nil {
 		return d
 	}
-	for _, ordinal := range sorted(w.Volumes) {
+	for _, ordinal := range sortedOrdinals(w.Volumes) {
 		if w.Volumes[ordinal].HasFinalizer {
 			return w.releaseVolume(ordinal)
 		}
 	}
-	return act(deleting, -1, step(ReleaseDeletion, -1), ReasonDeleting, format, args...)
+	return act(opDelete, -1, step(ReleaseDeletion, -1), ReasonDeleting, format, args...)
 }
 
 // awaitUpdateBackup waits for the pre-update backup before the first member is restarted with a new image.
-func (w *World) awaitUpdateBackup(m Member) *Decision {
+func (w *State) awaitUpdateBackup(m Member) *Decision {
 	b := w.UpdateBackup
 	switch {
 	case b == nil || b.State == BackupComplete:
 		return nil
 	case b.State == BackupMissing:
-		return act(rolling, m.Ordinal, makeBackup(b), "PreUpdateBackup", "taking a backup before updating the members' image")
+		return act(opRoll, m.Ordinal, createBackupStep(b), "PreUpdateBackup", "taking a backup before updating the members' image")
 	case b.State == BackupRunning:
-		return w.waitSinceReported(rolling, m.Ordinal, w.Limits.BackupTimeout, "PreUpdateBackup", "waiting for backup %s before updating the members' image: %s", b.Name, b.Why)
+		return w.waitWithTimeout(opRoll, m.Ordinal, w.Limits.BackupTimeout, "PreUpdateBackup", "waiting for backup %s before updating the members' image: %s", b.Name, b.Message)
 	}
-	return wait(rolling, m.Ordinal, w.Now, ReasonUpdateBackupFailed,
+	return wait(opRoll, m.Ordinal, w.Now, ReasonUpdateBackupFailed,
 		"the image update is blocked because backup %s failed: %s; delete that MetaStoreBackup to retry, or remove "+
-			"spec.update.preUpdateBackup to continue without a backup", b.Name, b.Why)
+			"spec.update.preUpdateBackup to continue without a backup", b.Name, b.Message)
 }
 
-func makeBackup(b *Backup) Step {
+func createBackupStep(b *Backup) Step {
 	s := step(MakeBackup, -1)
 	s.Object = b.Name
 	return s

@@ -93,20 +93,20 @@ const (
 // opSetup reconciles Kubernetes objects, opHeal waits for a member to recover, and opAwaitQuorum waits for
 // quorum.
 const (
-	none        v1alpha1.OperationType = ""
-	setup       v1alpha1.OperationType = "Setup"
-	heal        v1alpha1.OperationType = "Heal"
-	findQuorum  v1alpha1.OperationType = "AwaitQuorum"
-	bootstrap                          = v1alpha1.OperationBootstrap
-	replace                            = v1alpha1.OperationReplace
-	rolling                            = v1alpha1.OperationRoll
-	scaleOut                           = v1alpha1.OperationScaleOut
-	scaleIn                            = v1alpha1.OperationScaleIn
-	growing                            = v1alpha1.OperationGrowStorage
-	hibernating                        = v1alpha1.OperationHibernate
-	recovering                         = v1alpha1.OperationRecover
-	freeing                            = v1alpha1.OperationFreeSpace
-	deleting                           = v1alpha1.OperationDelete
+	opNone        v1alpha1.OperationType = ""
+	opSetup       v1alpha1.OperationType = "Setup"
+	opHeal        v1alpha1.OperationType = "Heal"
+	opAwaitQuorum v1alpha1.OperationType = "AwaitQuorum"
+	opBootstrap                          = v1alpha1.OperationBootstrap
+	opReplace                            = v1alpha1.OperationReplace
+	opRoll                               = v1alpha1.OperationRoll
+	opScaleOut                           = v1alpha1.OperationScaleOut
+	opScaleIn                            = v1alpha1.OperationScaleIn
+	opGrowStorage                        = v1alpha1.OperationGrowStorage
+	opHibernate                          = v1alpha1.OperationHibernate
+	opRecover                            = v1alpha1.OperationRecover
+	opFreeSpace                          = v1alpha1.OperationFreeSpace
+	opDelete                             = v1alpha1.OperationDelete
 )
 
 // Step is a single change to make. Fields that the action does not use are zero, except Ordinal, which is -1
@@ -154,7 +154,7 @@ func (s Step) String() string {
 // IsDestructive reports whether the step is irreversible and could lose data if it was planned from a stale
 // cache. Before such a step, the controller observes the cluster again with uncached reads and calls Next
 // again.
-func (s Step) EndsPodOrData() bool {
+func (s Step) IsDestructive() bool {
 	switch s.Action {
 	case DeletePod, ForceDeletePod, ReleasePod, DeleteVolume, ReleaseVolume, ReleaseDeletion, Remove, ApplySet, Promote, MarkSurvivor, EndRecovery:
 		return true
@@ -184,7 +184,7 @@ type Decision struct {
 type Blocked struct {
 	Reason, Message string
 	// BlocksProgress is true if this problem may be the cause of other waits.
-	Hinders bool
+	BlocksProgress bool
 	// ExpectedUntil is the time until which the problem is part of a normal wait and does not mark the
 	// cluster as stalled. It is zero if the user has to intervene immediately.
 	ExpectedUntil time.Time
@@ -198,42 +198,42 @@ func (d Decision) Overdue(now time.Time) bool { return d.Waiting() && !now.Befor
 
 // Reasons that other packages branch on or that users see often.
 const (
-	ReasonSteady          = "Steady"
-	ReasonAwaitingRestore = "AwaitingRestore"
-	ReasonDeleting        = "Deleting"
-	ReasonPaused          = "Paused"
-	ReasonHibernated      = "Hibernated"
-	ReasonConfigInvalid   = "ConfigInvalid"
-	ReasonQuorumLost      = "QuorumLost"
-	ReasonDataLost        = "DataLost"
-	ReasonUnreachable     = "MembersUnreachable"
-	ReasonVolumeCannot    = "VolumeCannotGrow"
-	ReasonForeignMember   = "ForeignMember"
-	ReasonForeignCluster  = "ForeignCluster"
-	ReasonDataGone        = "DataGone"
-	ReasonDataForeign     = "DataForeign"
-	ReasonDataCorrupt     = "DataCorrupt"
-	ReasonVolumeLost      = "VolumeLost"
-	ReasonVolumeDeleted   = "VolumeDeleted"
-	ReasonDataAtRisk      = "DataAtRisk"
-	ReasonFormatTooNew    = "DataFormatTooNew"
-	ReasonDataLocked      = "DataLocked"
-	ReasonNodeLost        = "NodeLost"
-	ReasonVolumeFull      = "VolumeFull"
-	ReasonNoSpace         = "NoSpace"
-	ReasonOtherClass      = "StorageClassDiffers"
-	ReasonClassMissing    = "StorageClassMissing"
-	ReasonPodRefused      = "PodRefused"
-	ReasonPodForbidden    = "PodForbidden"
-	ReasonNameTaken       = "NameTaken"
-	ReasonContested       = "ObjectContested"
-	ReasonMemberStarting  = "MemberStarting"
-	ReasonMemberUnhealthy = "MemberUnhealthy"
-	ReasonCertificates    = "CertificatesMissing"
-	ReasonExpiring        = "CertificateExpiring"
-	ReasonPeerTLSNeeded   = "PeerTLSNeeded"
-	ReasonCredentials     = "CredentialsMissing"
-	ReasonRefused         = "CredentialsRefused"
+	ReasonSteady              = "Steady"
+	ReasonAwaitingRestore     = "AwaitingRestore"
+	ReasonDeleting            = "Deleting"
+	ReasonPaused              = "Paused"
+	ReasonHibernated          = "Hibernated"
+	ReasonConfigInvalid       = "ConfigInvalid"
+	ReasonQuorumLost          = "QuorumLost"
+	ReasonDataLost            = "DataLost"
+	ReasonMembersUnreachable  = "MembersUnreachable"
+	ReasonVolumeCannotGrow    = "VolumeCannotGrow"
+	ReasonForeignMember       = "ForeignMember"
+	ReasonForeignCluster      = "ForeignCluster"
+	ReasonDataGone            = "DataGone"
+	ReasonDataForeign         = "DataForeign"
+	ReasonDataCorrupt         = "DataCorrupt"
+	ReasonVolumeLost          = "VolumeLost"
+	ReasonVolumeDeleted       = "VolumeDeleted"
+	ReasonDataAtRisk          = "DataAtRisk"
+	ReasonFormatTooNew        = "DataFormatTooNew"
+	ReasonDataLocked          = "DataLocked"
+	ReasonNodeLost            = "NodeLost"
+	ReasonVolumeFull          = "VolumeFull"
+	ReasonNoSpace             = "NoSpace"
+	ReasonStorageClassDiffers = "StorageClassDiffers"
+	ReasonStorageClassMissing = "StorageClassMissing"
+	ReasonPodRefused          = "PodRefused"
+	ReasonPodForbidden        = "PodForbidden"
+	ReasonNameTaken           = "NameTaken"
+	ReasonObjectContested     = "ObjectContested"
+	ReasonMemberStarting      = "MemberStarting"
+	ReasonMemberUnhealthy     = "MemberUnhealthy"
+	ReasonCertificatesMissing = "CertificatesMissing"
+	ReasonCertificateExpiring = "CertificateExpiring"
+	ReasonPeerTLSNeeded       = "PeerTLSNeeded"
+	ReasonCredentialsMissing  = "CredentialsMissing"
+	ReasonCredentialsRefused  = "CredentialsRefused"
 
 	ReasonLastBackupFailed   = "LastBackupFailed"
 	ReasonNamespaceDeleted   = "NamespaceDeleted"
@@ -261,7 +261,7 @@ func act(op v1alpha1.OperationType, ordinal int, s Step, reason, format string, 
 func step(a Action, ordinal int) Step { return Step{Action: a, Ordinal: ordinal} }
 
 // removeMemberStep returns the step that removes m from the cluster.
-func removal(m Member) Step {
+func removeMemberStep(m Member) Step {
 	s := step(Remove, m.Ordinal)
 	s.Member = m.ID
 	return s
@@ -276,7 +276,7 @@ func wait(op v1alpha1.OperationType, ordinal int, deadline time.Time, reason, fo
 
 // waitStart returns when the same wait was first reported in the status, or the current time for a new wait.
 // It is used for waits whose start cannot be derived from anything else in the World.
-func (w *World) waitBegan(op v1alpha1.OperationType, ordinal int, reason string) time.Time {
+func (w *State) waitStart(op v1alpha1.OperationType, ordinal int, reason string) time.Time {
 	o := w.Operation
 	if o.Type == op && o.Ordinal == ordinal && o.Reason == reason && !o.StartedAt.IsZero() {
 		return o.StartedAt
@@ -285,6 +285,6 @@ func (w *World) waitBegan(op v1alpha1.OperationType, ordinal int, reason string)
 }
 
 // waitWithTimeout returns a wait that becomes overdue timeout after it was first reported.
-func (w *World) waitSinceReported(op v1alpha1.OperationType, ordinal int, limit time.Duration, reason, format string, args ...any) *Decision {
-	return wait(op, ordinal, w.waitBegan(op, ordinal, reason).Add(limit), reason, format, args...)
+func (w *State) waitWithTimeout(op v1alpha1.OperationType, ordinal int, timeout time.Duration, reason, format string, args ...any) *Decision {
+	return wait(op, ordinal, w.waitStart(op, ordinal, reason).Add(timeout), reason, format, args...)
 }

@@ -35,7 +35,7 @@ func (k *KeyspaceBackups) needFinalizer(has bool) bool {
 //
 // Removing spec.keyspaces ends the wait, so that a tenant cannot block the deletion against the will of
 // the cluster's owner.
-func (w *World) awaitKeyspaceBackups() *Decision {
+func (w *State) awaitKeyspaceBackups() *Decision {
 	const skip = "to delete the cluster without these backups, remove its spec.keyspaces"
 	k := &w.KeyspaceBackups
 	if !w.Bootstrapped || !k.needFinalizer(true) {
@@ -44,26 +44,26 @@ func (w *World) awaitKeyspaceBackups() *Decision {
 	all := slices.Concat(k.Deleting, k.Live)
 	switch {
 	case k.ListError != "":
-		return w.waitSinceReported(deleting, -1, w.Limits.ObjectTimeout, ReasonKeyspaceBackups,
+		return w.waitWithTimeout(opDelete, -1, w.Limits.ObjectTimeout, ReasonKeyspaceBackups,
 			"deletion is blocked because the keyspaces that need a final backup cannot be listed: %s; %s", k.ListError, skip)
 	case w.NamespaceDeleting:
-		return wait(deleting, -1, w.Now, ReasonNamespaceDeleted,
+		return wait(opDelete, -1, w.Now, ReasonNamespaceDeleted,
 			"the namespace is being deleted, so the final backup of %s cannot be taken, and the PVCs are kept; if you need the data, set the reclaim policy "+
 				"of their PersistentVolumes to Retain; then remove spec.keyspaces and set spec.deletionPolicy to Delete to let the deletion continue", keyspaceList(all))
 	case len(w.Pods) == 0 && w.Spec.DeleteVolumes: // hibernated, or deleted in the foreground
-		return wait(deleting, -1, w.Now, ReasonKeyspaceBackups,
+		return wait(opDelete, -1, w.Now, ReasonKeyspaceBackups,
 			"deletion is blocked because no member is running for the final backup of %s; set spec.deletionPolicy to Retain to keep "+
 				"the PVCs, and recreate the cluster to take the backups; %s", keyspaceList(all), skip)
 	case len(w.Pods) == 0: // the data remains on the PVCs
 		return nil
 	case len(k.Deleting) > 0:
-		return w.waitSinceReported(deleting, -1, w.Limits.BackupTimeout, ReasonKeyspaceBackups,
+		return w.waitWithTimeout(opDelete, -1, w.Limits.BackupTimeout, ReasonKeyspaceBackups,
 			"waiting for the final backup of %s before deleting the cluster; %s", keyspaceList(k.Deleting), skip)
 	case w.Now.Before(k.ClusterDeletedAt.Add(keyspaceGrace)):
-		return wait(deleting, -1, k.ClusterDeletedAt.Add(keyspaceGrace), ReasonKeyspaceBackups,
+		return wait(opDelete, -1, k.ClusterDeletedAt.Add(keyspaceGrace), ReasonKeyspaceBackups,
 			"waiting briefly in case %s is deleted along with the cluster", keyspaceList(k.Live))
 	case w.Spec.DeleteVolumes:
-		return wait(deleting, -1, w.Now, ReasonKeyspaceBackups,
+		return wait(opDelete, -1, w.Now, ReasonKeyspaceBackups,
 			"deletion is blocked because the PVCs hold the data of %s with deletionPolicy BackupThenDelete; delete each such keyspace "+
 				"to take its final backup, or set the cluster's spec.deletionPolicy to Retain; %s", keyspaceList(k.Live), skip)
 	}

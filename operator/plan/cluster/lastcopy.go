@@ -14,42 +14,46 @@ import (
 //
 // A rejected step becomes a wait. Later stages may act during that wait, because they can restore the missing
 // copies, except during a deletion, restore or quorum recovery, or before the StatefulSet exists.
-func (w *World) keepData(d *verdict) *verdict {
-	loss := w.lossBy(d.Step)
+func (w *State) preventDataLoss(d *stageResult) *stageResult {
+	loss := w.checkDataLoss(d.Step)
 	if loss == "" {
 		return d
 	}
-	limit, yields := time.Duration(0), always
-	if _, unwell := w.firstUnhealthy(-1); unwell {
+	limit, yields := time.Duration(0), yieldAlways
+	if _, anyUnhealthy := w.firstUnhealthy(-1); anyUnhealthy {
 		limit = w.Limits.StartTimeout // the step may become safe once that member is healthy
 	}
-	if w.Deleting || d.Operation == restore || d.Operation == recovering || w.StatefulSet == nil {
-		yields = never
+	if w.Deleting || d.Operation == opRestore || d.Operation == opRecover || w.StatefulSet == nil {
+		yields = yieldNever
 	}
-	return &verdict{Decision: *w.waitSinceReported(d.Operation, d.Ordinal, limit, d.Reason, "%s", loss), yields: yields}
+	return &stageResult{Decision: *w.waitWithTimeout(d.Operation, d.Ordinal, limit, d.Reason, "%s", loss), yields: yields}
 }
 
 // dataAtRisk reports members whose PVC was deleted and whose data has too few other copies. A PVC deletion
 // cannot be undone, but it takes effect only when the pod terminates, so users must be warned before they
 // restart anything.
-func dataAtRisk(w *World, blocked *[]Blocked) *verdict {
+func dataAtRisk(w *State, blocked *[]Blocked) *stageResult {
 	if w.Leftover != "" {
 		return nil // the PVCs were deleted along with the previous cluster
 	}
-	for _, ordinal := range sorted(w.Pods) {
-		if loss := w.lossBy(step(DeletePod, ordinal)); loss != "" {
-			*blocked = append(*blocked, Blocked{Reason: ReasonDataAtRisk, Message: loss, Hinders: true})
+	for _, ordinal := range sortedOrdinals(w.Pods) {
+		if loss := w.checkDataLoss(step(DeletePod, ordinal)); loss != "" {
+			*blocked = append(*blocked, Blocked{Reason: ReasonDataAtRisk, Message: loss, BlocksProgress: true})
 		}
 	}
 	return nil
 }
 
 // DataAtRisk reports whether terminating some pod would lose data.
-func (w *World) DataAtRisk() bool { return slices.ContainsFunc(sorted(w.Pods), w.mustStay) }
+func (w *State) DataAtRisk() bool {
+	return slices.ContainsFunc(sortedOrdinals(w.Pods), w.protectsLastCopy)
+}
 
 // protectsLastCopy reports whether the pod at ordinal is all that keeps the last copy of the data from being
 // deleted. Stages that pick a pod to delete skip such a pod and continue with the others.
-func (w *World) mustStay(ordinal int) bool { return w.lossBy(step(DeletePod, ordinal)) != "" }
+func (w *State) protectsLastCopy(ordinal int) bool {
+	return w.checkDataLoss(step(DeletePod, ordinal)) != ""
+}
 
 // checkDataLoss returns a message that explains which data s would lose and what the user can do, or "" if s
 // is safe.
@@ -57,13 +61,13 @@ func (w *World) mustStay(ordinal int) bool { return w.lossBy(step(DeletePod, ord
 // Every acknowledged write is in the Raft logs of a majority of the voters, so no write is lost as long as a
 // majority keeps its data. In addition, a voter's intact data may be destroyed only if at least one other
 // voter has a PVC that is not being deleted.
-func (w *World) lossBy(s Step) string {
-	ends := slices.DeleteFunc(w.endsDataOf(s), w.mayGo)
-	if len(ends) == 0 {
+func (w *State) checkDataLoss(s Step) string {
+	affected := slices.DeleteFunc(w.ordinalsLosingData(s), w.isDisposable)
+	if len(affected) == 0 {
 		return ""
 	}
-	voters, others, proven := 0, 0, 0
-	needsLasting, lasting := false, false
+	voters, others, confirmed := 0, 0, 0
+	needsDurableCopy, hasDurableCopy := false, false
 	for _, m := range w.Members {
 		if m.Learner {
 			continue
@@ -71,33 +75,33 @@ func (w *World) lossBy(s Step) string {
 		if s.Action != Remove || m.ID != s.Member {
 			voters++
 		}
-		if slices.Contains(ends, m.Ordinal) {
+		if slices.Contains(affected, m.Ordinal) {
 			p := w.Pods[m.Ordinal]
-			standsStill := p.Kept && p.Terminating // a new pod never mounts a terminating PVC
-			needsLasting = needsLasting || !standsStill && dataFailure(p, w.Volumes[m.Ordinal]) == ""
+			stoppedForExpansion := p.Held && p.Terminating // a new pod never mounts a terminating PVC
+			needsDurableCopy = needsDurableCopy || !stoppedForExpansion && dataFailure(p, w.Volumes[m.Ordinal]) == ""
 			continue
 		}
 		others++
 		if w.hasData(m) {
-			proven++
-			lasting = lasting || !w.Volumes[m.Ordinal].Terminating
+			confirmed++
+			hasDurableCopy = hasDurableCopy || !w.Volumes[m.Ordinal].Terminating
 		}
 	}
-	for _, ordinal := range ends {
-		if v := w.Volumes[ordinal]; s.Action == DeleteVolume && w.ListKnown && w.isForeign(v) {
+	for _, ordinal := range affected {
+		if v := w.Volumes[ordinal]; s.Action == DeleteVolume && w.MembershipKnown && w.isForeign(v) {
 			return fmt.Sprintf("refusing to delete the volume of ordinal %d because it holds the data of another cluster (%x); if the "+
 				"data is not needed, delete the PVC manually", ordinal, v.Cluster)
 		}
 	}
-	if proven >= majority(voters) && (lasting || !needsLasting) {
+	if confirmed >= majority(voters) && (hasDurableCopy || !needsDurableCopy) {
 		return ""
 	}
-	return w.explainLoss(s, ends[0], proven, others)
+	return w.explainLoss(s, affected[0], confirmed, others)
 }
 
 // ordinalsLosingData returns the ordinals whose data s destroys, by deleting their PVC, removing their
 // member, or terminating the pod that keeps their deleted PVC alive.
-func (w *World) endsDataOf(s Step) []int {
+func (w *State) ordinalsLosingData(s Step) []int {
 	var pods []int
 	switch s.Action {
 	case DeleteVolume, Remove:
@@ -105,22 +109,22 @@ func (w *World) endsDataOf(s Step) []int {
 	case DeletePod, ForceDeletePod, ReleasePod, ReleaseVolume:
 		pods = []int{s.Ordinal}
 	case ApplySet:
-		pods = slices.DeleteFunc(sorted(w.Pods), func(ordinal int) bool { return ordinal < s.Replicas })
+		pods = slices.DeleteFunc(sortedOrdinals(w.Pods), func(ordinal int) bool { return ordinal < s.Replicas })
 	}
-	return slices.DeleteFunc(pods, func(ordinal int) bool { return !w.claimDeleted(ordinal) || w.brokenForRestore(ordinal) })
+	return slices.DeleteFunc(pods, func(ordinal int) bool { return !w.pvcDeleted(ordinal) || w.unusableForRollback(ordinal) })
 }
 
 // pvcDeleted reports whether the PVC of an ordinal has been deleted. The data then survives only until the
 // pod terminates, even if the PVC object is already gone.
-func (w *World) claimDeleted(ordinal int) bool {
+func (w *State) pvcDeleted(ordinal int) bool {
 	v, hasVolume := w.Volumes[ordinal]
 	p, hasPod := w.Pods[ordinal]
-	return v.Terminating || !hasVolume && hasPod && w.Now.After(p.CreatedAt.Add(w.Limits.ClaimGrace))
+	return v.Terminating || !hasVolume && hasPod && w.Now.After(p.CreatedAt.Add(w.Limits.PVCGrace))
 }
 
 // isDisposable reports whether the data at ordinal may be deleted: the volume is empty, or the user has
 // discarded the data by deleting the cluster or by recovering quorum from another member.
-func (w *World) mayGo(ordinal int) bool {
+func (w *State) isDisposable(ordinal int) bool {
 	v, ok := w.Volumes[ordinal]
 	switch {
 	case ok && v.Unbound && v.Member == 0:
@@ -133,53 +137,53 @@ func (w *World) mayGo(ordinal int) bool {
 
 // hasData reports whether a voter is known to have its copy of the data: the voter responds as a member of
 // this cluster, and its PVC records its member ID.
-func (w *World) hasData(m Member) bool {
+func (w *State) hasData(m Member) bool {
 	v := w.Volumes[m.Ordinal]
 	for _, a := range w.Alarms {
 		if a.Type == v1alpha1.AlarmCorrupt && (a.Member == m.ID || a.Member == 0) {
 			return false
 		}
 	}
-	ending := v.Terminating && w.Pods[m.Ordinal].Terminating
-	return m.Answers && !ending && v.Member == m.ID && v.Cluster == w.ClusterID
+	terminating := v.Terminating && w.Pods[m.Ordinal].Terminating
+	return m.Responsive && !terminating && v.Member == m.ID && v.Cluster == w.ClusterID
 }
 
 // isForeign reports whether a volume holds the data of another cluster. Data that a restore has superseded is
 // not foreign, because it belonged to this cluster.
-func (w *World) isForeign(v Volume) bool {
-	return v.Cluster != 0 && v.Cluster != w.ClusterID && !(w.Restored && v.OtherToken)
+func (w *State) isForeign(v Volume) bool {
+	return v.Cluster != 0 && v.Cluster != w.ClusterID && !(w.Restored && v.TokenDiffers)
 }
 
 // explainLoss describes the data that a rejected step would have destroyed, and how to create more copies.
-func (w *World) explainLoss(s Step, ordinal, proven, others int) string {
+func (w *State) explainLoss(s Step, ordinal, confirmed, others int) string {
 	if w.Deleting {
 		return fmt.Sprintf("the PVC of ordinal %d is being deleted with its data, although spec.deletionPolicy does not allow that; "+
 			"if you need the data, set the reclaim policy of its PersistentVolume to Retain; then set spec.deletionPolicy to "+
 			"Delete to let the deletion continue", ordinal)
 	}
-	what := fmt.Sprintf("cannot delete the volume of member %d yet", ordinal)
+	summary := fmt.Sprintf("cannot delete the volume of member %d yet", ordinal)
 	switch {
-	case w.claimDeleted(ordinal):
-		what = fmt.Sprintf("the PVC of member %d was deleted, and its data will be lost when its pod terminates; to be safe, set "+
+	case w.pvcDeleted(ordinal):
+		summary = fmt.Sprintf("the PVC of member %d was deleted, and its data will be lost when its pod terminates; to be safe, set "+
 			"the reclaim policy of its PersistentVolume to Retain", ordinal)
 	case s.Action == Remove:
-		what = fmt.Sprintf("cannot remove member %d yet", ordinal)
+		summary = fmt.Sprintf("cannot remove member %d yet", ordinal)
 	}
 	switch {
 	case w.Restore != nil:
-		return fmt.Sprintf("%s; restore %s continues once you delete that pod manually", what, w.Restore.Name)
-	case !w.ListKnown:
-		return what + "; it is unknown which other members have the data: keep that pod until a majority of the members responds"
-	case proven < others:
-		return fmt.Sprintf("%s; only %d of %d other members are known to have the data: bring the rest back first", what, proven, others)
+		return fmt.Sprintf("%s; restore %s continues once you delete that pod manually", summary, w.Restore.Name)
+	case !w.MembershipKnown:
+		return summary + "; it is unknown which other members have the data: keep that pod until a majority of the members responds"
+	case confirmed < others:
+		return fmt.Sprintf("%s; only %d of %d other members are known to have the data: bring the rest back first", summary, confirmed, others)
 	}
-	return fmt.Sprintf("%s; too few other members have the data: set spec.replicas to %d, and change it back once the member has a new volume", what, others+3-others%2)
+	return fmt.Sprintf("%s; too few other members have the data: set spec.replicas to %d, and change it back once the member has a new volume", summary, others+3-others%2)
 }
 
 // DropForeignResponses discards the membership and alarms if they came from members of another cluster. That
 // can happen briefly after Kubernetes reassigns a pod's IP address to another pod.
-func (w *World) DropForeignAnswers() {
-	if !w.ListKnown || w.runsRestored() || w.ClusterID == w.KnownClusterID {
+func (w *State) DropForeignResponses() {
+	if !w.MembershipKnown || w.runsRestoredData() || w.ClusterID == w.StatusClusterID {
 		return
 	}
 	recorded := false
@@ -190,6 +194,6 @@ func (w *World) DropForeignAnswers() {
 		recorded = recorded || v.Cluster != 0
 	}
 	if recorded {
-		w.ForeignAnswers, w.ListKnown, w.Members, w.Alarms = true, false, nil, nil
+		w.ForeignResponses, w.MembershipKnown, w.Members, w.Alarms = true, false, nil, nil
 	}
 }

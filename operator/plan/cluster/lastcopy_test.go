@@ -13,7 +13,7 @@ import (
 var lastCopySeeds = flag.Int("lastcopy.seeds", 300, "how many random clusters to try")
 
 // simVolume is the actual state of a volume, which may differ from the operator's view.
-type disk struct {
+type simVolume struct {
 	Volume
 	// uid distinguishes a volume from a later one with the same name.
 	uid int
@@ -27,13 +27,13 @@ type disk struct {
 
 // simulator models a small Kubernetes that runs one cluster. Clients write continuously, members become
 // unresponsive, and users make arbitrary changes.
-type realm struct {
+type simulator struct {
 	random  *rand.Rand
 	now     time.Time
 	spec    Spec
 	set     StatefulSet
 	pods    map[int]Pod
-	disks   map[int]*disk
+	disks   map[int]*simVolume
 	members []Member
 	silent  map[int]bool
 	class   int
@@ -42,7 +42,7 @@ type realm struct {
 	// written is the index of the latest acknowledged write.
 	written int
 	// approved is true if the user has approved forcing a new cluster.
-	allowed bool
+	approved bool
 	// settings is the ID and ordinal of the recovery that the ConfigMap requests. Pods that start at other
 	// ordinals in the meantime have no configuration.
 	settings    string
@@ -50,24 +50,24 @@ type realm struct {
 	unset       map[int]bool
 	recoveries  int
 	// faultsStopped is true once no more faults are injected and no foreign cluster responds.
-	calm bool
-	last Operation
-	log  []string
+	faultsStopped bool
+	last          Operation
+	log           []string
 }
 
-func newRealm(seed uint64) *realm {
-	r := &realm{
+func newSimulator(seed uint64) *simulator {
+	r := &simulator{
 		random: rand.New(rand.NewPCG(seed, 0)), now: epoch, spec: Spec{Replicas: 1, VolumeBytes: 10},
 		set:  StatefulSet{Replicas: 1, Revision: "0", Observed: true},
-		pods: map[int]Pod{}, disks: map[int]*disk{}, silent: map[int]bool{}, classes: map[int]int{}, next: 100, unset: map[int]bool{},
+		pods: map[int]Pod{}, disks: map[int]*simVolume{}, silent: map[int]bool{}, classes: map[int]int{}, next: 100, unset: map[int]bool{},
 	}
 	r.members = []Member{{ID: 1, Started: true, Leader: true}}
-	r.disks[0] = &disk{Volume: Volume{Member: 1, Cluster: ourCluster, RequestBytes: 10, CapacityBytes: 10}, data: 1}
+	r.disks[0] = &simVolume{Volume: Volume{Member: 1, Cluster: ourCluster, RequestBytes: 10, CapacityBytes: 10}, data: 1}
 	return r
 }
 
 // tick advances the Kubernetes controllers, the members and their clients.
-func (r *realm) live(t *testing.T) {
+func (r *simulator) tick(t *testing.T) {
 	r.now = r.now.Add(6 * time.Minute)
 	for ordinal, p := range r.pods {
 		if p.Terminating && p.TerminatingAt.Before(r.now.Add(-6*time.Minute)) {
@@ -83,13 +83,13 @@ func (r *realm) live(t *testing.T) {
 		}
 		if r.disks[ordinal] == nil {
 			r.next++
-			r.disks[ordinal] = &disk{uid: r.next, Volume: Volume{CreatedAt: r.now, RequestBytes: 10, CapacityBytes: 10}}
+			r.disks[ordinal] = &simVolume{uid: r.next, Volume: Volume{CreatedAt: r.now, RequestBytes: 10, CapacityBytes: 10}}
 			r.classes[r.next] = r.class
 		}
 		r.pods[ordinal] = Pod{Revision: r.set.Revision, CreatedAt: r.now, ReadyChangedAt: r.now}
 		r.unset[ordinal] = r.settings != "" && ordinal != r.settingsFor
 	}
-	r.force(t)
+	r.forceNewCluster(t)
 	for i := range r.members {
 		m := &r.members[i]
 		if d := r.disks[m.Ordinal]; d != nil && d.data == 0 && !m.Started && r.hasPod(m.Ordinal) {
@@ -110,10 +110,10 @@ func (r *realm) live(t *testing.T) {
 	r.write()
 }
 
-func (r *realm) hasPod(ordinal int) bool { _, ok := r.pods[ordinal]; return ok }
+func (r *simulator) hasPod(ordinal int) bool { _, ok := r.pods[ordinal]; return ok }
 
 // serves reports whether the member at ordinal is running with its data and can reach its peers.
-func (r *realm) serves(ordinal int) bool {
+func (r *simulator) serves(ordinal int) bool {
 	d := r.disks[ordinal]
 	return r.hasPod(ordinal) && d != nil && !r.silent[ordinal] && !r.unset[ordinal] &&
 		slices.ContainsFunc(r.members, func(m Member) bool { return m.ID == d.data && m.Started })
@@ -121,7 +121,7 @@ func (r *realm) serves(ordinal int) bool {
 
 // forceNewCluster starts a member with a recovery configuration, which removes all other members. Data that
 // only the others have is lost, as the user has approved.
-func (r *realm) force(t *testing.T) {
+func (r *simulator) forceNewCluster(t *testing.T) {
 	if r.settings == "" {
 		clear(r.unset)
 		return
@@ -136,7 +136,7 @@ func (r *realm) force(t *testing.T) {
 	}
 	for other := range r.pods {
 		if other != r.settingsFor && !r.unset[other] {
-			r.tell(t)
+			r.logHistory(t)
 			t.Fatalf("member %d begins anew while member %d runs", r.settingsFor, other)
 		}
 	}
@@ -149,7 +149,7 @@ func (r *realm) force(t *testing.T) {
 }
 
 // write commits a write on a random majority of the voters, and on no other voter.
-func (r *realm) write() {
+func (r *simulator) write() {
 	var alive, voters []Member
 	for _, m := range r.members {
 		if m.Learner {
@@ -174,7 +174,7 @@ func (r *realm) write() {
 }
 
 // copies returns the number of voters that have every acknowledged write.
-func (r *realm) copies() int {
+func (r *simulator) copies() int {
 	n := 0
 	for _, m := range r.members {
 		d := r.disks[m.Ordinal]
@@ -186,14 +186,14 @@ func (r *realm) copies() int {
 }
 
 // terminatePod starts terminating a pod. A deleted PVC that the pod protects disappears with it.
-func (r *realm) endPod(ordinal int) {
+func (r *simulator) terminatePod(ordinal int) {
 	if p, ok := r.pods[ordinal]; ok && !p.Terminating {
 		p.Terminating, p.TerminatingAt = true, r.now
 		r.pods[ordinal] = p
 	}
 }
 
-func (r *realm) deleteClaim(ordinal int) {
+func (r *simulator) deletePVC(ordinal int) {
 	if d := r.disks[ordinal]; d != nil {
 		d.Terminating = true
 		if !r.hasPod(ordinal) {
@@ -204,7 +204,7 @@ func (r *realm) deleteClaim(ordinal int) {
 
 // injectFault simulates user actions and failures. It also deletes PVCs, but only those that a pod still
 // uses, because nothing could save the others.
-func (r *realm) meddle() {
+func (r *simulator) injectFault() {
 	ordinal := r.random.IntN(5)
 	switch r.random.IntN(16) {
 	case 0, 1:
@@ -213,7 +213,7 @@ func (r *realm) meddle() {
 		r.set.Revision = fmt.Sprint(r.next)
 	case 3, 4:
 		if r.hasPod(ordinal) && !r.pods[ordinal].Terminating {
-			r.deleteClaim(ordinal)
+			r.deletePVC(ordinal)
 		}
 	case 5:
 		r.spec.Hibernated = !r.spec.Hibernated
@@ -226,19 +226,19 @@ func (r *realm) meddle() {
 	case 9:
 		for i, m := range r.members { // metastore ctl member update
 			if d := r.disks[m.Ordinal]; m.Ordinal == ordinal && d != nil && d.Member == m.ID {
-				r.members[i].OtherURL = true
+				r.members[i].PeerURLMismatch = true
 			}
 		}
 	case 10:
 		r.set.Replicas++
 	case 11:
-		r.allowed = true
+		r.approved = true
 	case 12:
 		// The user believes that quorum is permanently lost, and approves a recovery.
-		r.allowed = true
+		r.approved = true
 		for other := range 5 {
 			if r.silent[other] = other != ordinal; r.silent[other] && r.hasPod(other) && !r.pods[other].Terminating && r.random.IntN(2) == 0 {
-				r.deleteClaim(other)
+				r.deletePVC(other)
 			}
 		}
 	}
@@ -246,79 +246,79 @@ func (r *realm) meddle() {
 
 // ordinal returns the ordinal that the operator associates with m, or -1 if neither its peer URL nor a PVC
 // identifies one.
-func (r *realm) ordinal(m Member) int {
-	if d := r.disks[m.Ordinal]; m.OtherURL && (d == nil || d.Member != m.ID) {
+func (r *simulator) ordinal(m Member) int {
+	if d := r.disks[m.Ordinal]; m.PeerURLMismatch && (d == nil || d.Member != m.ID) {
 		return -1
 	}
 	return m.Ordinal
 }
 
 // observe returns the operator's view of the simulated cluster.
-func (r *realm) look() World {
+func (r *simulator) observe() State {
 	set := r.set
-	w := World{
+	w := State{
 		Now: r.now, Spec: r.spec, Limits: DefaultLimits(), Bootstrapped: true, StatefulSet: &set, Operation: r.last,
-		Pods: maps.Clone(r.pods), Volumes: map[int]Volume{}, Survivors: map[int]Survivor{}, ClusterID: ourCluster, KnownClusterID: ourCluster,
+		Pods: maps.Clone(r.pods), Volumes: map[int]Volume{}, Survivors: map[int]Survivor{}, ClusterID: ourCluster, StatusClusterID: ourCluster,
 	}
 	for ordinal, d := range r.disks {
 		v := d.Volume
-		v.OtherClass = r.classes[d.uid] != r.class
+		v.StorageClassDiffers = r.classes[d.uid] != r.class
 		w.Volumes[ordinal] = v
 	}
 	voters, alive := 0, 0
 	for _, m := range r.members {
-		m.Answers = r.serves(m.Ordinal)
+		m.Responsive = r.serves(m.Ordinal)
 		m.Ordinal = r.ordinal(m)
 		w.Members = append(w.Members, m)
 		if !m.Learner {
 			voters++
-			if m.Answers {
+			if m.Responsive {
 				alive++
 			}
 		}
 	}
-	if w.ListKnown = alive >= majority(voters); !w.ListKnown {
+	if w.MembershipKnown = alive >= majority(voters); !w.MembershipKnown {
 		w.Members = nil
 	}
-	if !r.calm && r.random.IntN(5) == 0 {
-		r.mistake(&w)
+	if !r.faultsStopped && r.random.IntN(5) == 0 {
+		r.injectForeignResponses(&w)
 	}
-	r.lookAtRecovery(&w)
+	r.observeRecovery(&w)
 	return w
 }
 
-func (r *realm) lookAtRecovery(w *World) {
-	w.RecoveryAllowed, w.SettingsRecovery = r.allowed, r.settings
+func (r *simulator) observeRecovery(w *State) {
+	w.RecoveryApproved, w.ConfiguredRecoveryID = r.approved, r.settings
 	for _, m := range r.members {
 		if d := r.disks[m.Ordinal]; !m.Learner && r.serves(m.Ordinal) && (d.Member == 0 || d.Member == m.ID) {
-			w.Survivors[m.Ordinal] = Survivor{Member: m.ID, LogTerm: 1, LogIndex: uint64(d.index), Committed: uint64(d.index)}
+			w.Survivors[m.Ordinal] = Survivor{Member: m.ID, LogTerm: 1, LogIndex: uint64(d.index), CommitIndex: uint64(d.index)}
 		}
 	}
 	for _, ordinal := range slices.Sorted(maps.Keys(r.disks)) {
 		if word := r.disks[ordinal].recovery; word != "" && w.Recovery == nil {
-			w.Recovery = &Recovery{Ordinal: ordinal, Word: word}
+			w.Recovery = &Recovery{Ordinal: ordinal, ID: word}
 		}
 	}
 	word, _, known := recoveryIn(*w)
-	w.SettingsDiffer = known && word != r.settings
+	w.ConfigMapDiffers = known && word != r.settings
 }
 
 // recoveryIn returns the recovery that the desired member configuration requests.
-func recoveryIn(w World) (word string, ordinal int, known bool) {
+func recoveryIn(w State) (word string, ordinal int, known bool) {
 	configs, known := MemberConfigs(w)
 	for _, c := range configs {
-		if c.RecoveryWord != "" {
-			word, ordinal = c.RecoveryWord, c.Ordinal
+		if c.RecoveryID != "" {
+			word, ordinal = c.RecoveryID, c.Ordinal
 		}
 	}
 	return word, ordinal, known
 }
 
 // injectForeignResponses makes the members of another cluster respond instead of the real ones.
-func (r *realm) mistake(w *World) {
-	w.ClusterID, w.ListKnown, w.Members = ourCluster+1, true, nil
+func (r *simulator) injectForeignResponses(w *State) {
+	w.ClusterID, w.MembershipKnown, w.Members = ourCluster+1, true, nil
 	for i := range 1 + r.random.IntN(3) {
-		m := Member{ID: MemberID(50 + i), Ordinal: i, Started: true, Answers: true, Leader: i == 0}
+		m := Member{ID: MemberID(50 + i), Ordinal: i, Started: true, Responsive: true, Leader: i == 0}
 		if r.random.IntN(2) == 0 {
 			m.Ordinal = -1
 		}
@@ -327,20 +327,20 @@ func (r *realm) mistake(w *World) {
 }
 
 // execute performs a step, as the controller would.
-func (r *realm) take(t *testing.T, w World, s Step) {
+func (r *simulator) execute(t *testing.T, w State, s Step) {
 	member := slices.IndexFunc(r.members, func(m Member) bool { return m.ID == s.Member })
 	switch s.Action {
 	case ApplySet:
 		r.set.Replicas = s.Replicas
 		for ordinal := range r.pods {
 			if ordinal >= s.Replicas {
-				r.endPod(ordinal)
+				r.terminatePod(ordinal)
 			}
 		}
 	case DeletePod, ForceDeletePod:
-		r.endPod(s.Ordinal)
+		r.terminatePod(s.Ordinal)
 	case DeleteVolume:
-		r.deleteClaim(s.Ordinal)
+		r.deletePVC(s.Ordinal)
 	case Remove:
 		if member >= 0 {
 			r.members = slices.Delete(r.members, member, member+1)
@@ -358,7 +358,7 @@ func (r *realm) take(t *testing.T, w World, s Step) {
 		}
 	case UpdatePeerURL:
 		if member >= 0 {
-			r.members[member].OtherURL = false
+			r.members[member].PeerURLMismatch = false
 		}
 	case MoveLeader:
 		for i := range r.members {
@@ -366,7 +366,7 @@ func (r *realm) take(t *testing.T, w World, s Step) {
 		}
 	case MarkSurvivor:
 		if d := r.disks[s.Ordinal]; d != nil {
-			d.recovery = w.Survivors[s.Ordinal].RecoveryWord()
+			d.recovery = w.Survivors[s.Ordinal].RecoveryID()
 		}
 	case EndRecovery:
 		if d := r.disks[s.Ordinal]; d != nil {
@@ -375,7 +375,7 @@ func (r *realm) take(t *testing.T, w World, s Step) {
 	case WriteSettings:
 		r.settings, r.settingsFor, _ = recoveryIn(w)
 	case DropConfirmation:
-		r.allowed = false
+		r.approved = false
 	default:
 		t.Fatalf("unexpected step %s", s)
 	}
@@ -387,29 +387,29 @@ func (r *realm) take(t *testing.T, w World, s Step) {
 func TestNeverLosesTheLastCopy(t *testing.T) {
 	recoveries := 0
 	for seed := range uint64(*lastCopySeeds) {
-		r := newRealm(seed)
-		old := r.look()
+		r := newSimulator(seed)
+		old := r.observe()
 		for range 150 {
-			r.live(t)
+			r.tick(t)
 			if r.random.IntN(3) == 0 {
-				r.meddle()
+				r.injectFault()
 			}
-			r.pass(t, seed, &old)
+			r.reconcile(t, seed, &old)
 		}
-		r.calm, r.spec.Hibernated, r.spec.Replicas = true, false, 7
+		r.faultsStopped, r.spec.Hibernated, r.spec.Replicas = true, false, 7
 		clear(r.silent)
 		var d Decision
 		for range 300 {
-			r.live(t)
+			r.tick(t)
 			if slices.ContainsFunc(d.Blocked, func(b Blocked) bool { return b.Reason == ReasonForeignMember }) {
 				r.members = slices.DeleteFunc(r.members, func(m Member) bool { return r.ordinal(m) < 0 }) // as the condition message advises
 			}
-			if d = r.pass(t, seed, &old); d.Reason == ReasonSteady && len(d.Blocked) == 0 {
+			if d = r.reconcile(t, seed, &old); d.Reason == ReasonSteady && len(d.Blocked) == 0 {
 				break
 			}
 		}
 		if d.Reason != ReasonSteady || len(d.Blocked) > 0 || r.copies() < 4 {
-			r.tell(t)
+			r.logHistory(t)
 			t.Fatalf("seed %d: it does not get well: %+v", seed, d)
 		}
 		recoveries += r.recoveries
@@ -417,7 +417,7 @@ func TestNeverLosesTheLastCopy(t *testing.T) {
 	t.Log(recoveries, "recoveries")
 }
 
-func (r *realm) tell(t *testing.T) {
+func (r *simulator) logHistory(t *testing.T) {
 	for _, line := range r.log[max(0, len(r.log)-20):] {
 		t.Log(line)
 	}
@@ -430,16 +430,16 @@ func (r *realm) tell(t *testing.T) {
 }
 
 // reconcile runs one reconcile, whose caches may hold a stale state of the Kubernetes objects.
-func (r *realm) pass(t *testing.T, seed uint64, old *World) Decision {
-	w := r.look()
+func (r *simulator) reconcile(t *testing.T, seed uint64, old *State) Decision {
+	w := r.observe()
 	fresh := w
 	if r.random.IntN(3) == 0 {
 		w.Pods, w.Volumes, w.StatefulSet, w.Recovery = old.Pods, old.Volumes, old.StatefulSet, old.Recovery
 	}
 	*old = fresh
 	d := Next(w)
-	if d.Step.EndsPodOrData() {
-		w = r.look()
+	if d.Step.IsDestructive() {
+		w = r.observe()
 		d = Next(w)
 	}
 	if last := r.last; last.Type != d.Operation || last.Ordinal != d.Ordinal || last.Reason != d.Reason {
@@ -450,12 +450,12 @@ func (r *realm) pass(t *testing.T, seed uint64, old *World) Decision {
 	}
 	before := r.copies()
 	r.log = append(r.log, fmt.Sprintf("%s (%s), %d copies", d.Step, d.Message, before))
-	r.take(t, w, d.Step)
+	r.execute(t, w, d.Step)
 	if w.Recovery != nil {
 		return d // the user accepts losing the writes that the survivor lacks
 	}
 	if before > 0 && r.copies() == 0 {
-		r.tell(t)
+		r.logHistory(t)
 		t.Fatalf("seed %d: the last step has cost the last copy", seed)
 	}
 	return d

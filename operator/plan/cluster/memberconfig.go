@@ -15,29 +15,29 @@ type MemberConfig struct {
 	TLSPeers []int
 	// RecoveryID identifies a quorum recovery. It makes the member force a new cluster without the other
 	// members, once per ID.
-	RecoveryWord string
+	RecoveryID string
 }
 
 // MemberConfigs returns the startup configuration of every member. If the membership is unknown, ok is false:
 // the caller should keep the existing configuration, and use the returned one only if none exists.
-func MemberConfigs(w World) (configs []MemberConfig, ok bool) {
+func MemberConfigs(w State) (configs []MemberConfig, ok bool) {
 	switch {
-	case w.runsRestored() && !w.ListKnown:
-		return []MemberConfig{w.alone(MemberConfig{Ordinal: seedOrdinal})}, true
-	case w.Recovery != nil && !w.ListKnown:
+	case w.runsRestoredData() && !w.MembershipKnown:
+		return []MemberConfig{w.singleMemberConfig(MemberConfig{Ordinal: seedOrdinal})}, true
+	case w.Recovery != nil && !w.MembershipKnown:
 		s := w.Recovery.Ordinal
-		return []MemberConfig{w.alone(MemberConfig{Ordinal: s, RecoveryWord: w.Recovery.Word})}, true
+		return []MemberConfig{w.singleMemberConfig(MemberConfig{Ordinal: s, RecoveryID: w.Recovery.ID})}, true
 	case !w.Bootstrapped:
-		return []MemberConfig{w.alone(MemberConfig{Ordinal: 0, NewCluster: true})}, true
-	case !w.ListKnown:
-		peers := make([]int, w.foundReplicas())
+		return []MemberConfig{w.singleMemberConfig(MemberConfig{Ordinal: 0, NewCluster: true})}, true
+	case !w.MembershipKnown:
+		peers := make([]int, w.inferredReplicas())
 		for i := range peers {
 			peers[i] = i
 		}
 		if wantPeerTLS(&w) {
-			return among(peers, peers), false
+			return configsForPeers(peers, peers), false
 		}
-		return among(peers, nil), false
+		return configsForPeers(peers, nil), false
 	}
 	var peers, tlsPeers []int
 	for _, m := range w.Members {
@@ -51,11 +51,11 @@ func MemberConfigs(w World) (configs []MemberConfig, ok bool) {
 	}
 	slices.Sort(peers)
 	slices.Sort(tlsPeers)
-	return among(peers, tlsPeers), true
+	return configsForPeers(peers, tlsPeers), true
 }
 
 // singleMemberConfig fills in the peers of a member that starts as the cluster's only member.
-func (w *World) alone(c MemberConfig) MemberConfig {
+func (w *State) singleMemberConfig(c MemberConfig) MemberConfig {
 	c.Peers = []int{c.Ordinal}
 	if wantPeerTLS(w) {
 		c.TLSPeers = c.Peers
@@ -63,7 +63,7 @@ func (w *World) alone(c MemberConfig) MemberConfig {
 	return c
 }
 
-func among(peers, tlsPeers []int) []MemberConfig {
+func configsForPeers(peers, tlsPeers []int) []MemberConfig {
 	configs := make([]MemberConfig, 0, len(peers))
 	for _, p := range peers {
 		configs = append(configs, MemberConfig{Ordinal: p, Peers: peers, TLSPeers: tlsPeers})
@@ -74,9 +74,9 @@ func among(peers, tlsPeers []int) []MemberConfig {
 // inferredReplicas returns the number of replicas that the cluster had (at least 1), based on the
 // StatefulSet, the pods and the non-terminating PVCs that record a member. If the first member starts from
 // restored data, the other pods and PVCs predate the restore and are ignored.
-func (w *World) foundReplicas() int {
+func (w *State) inferredReplicas() int {
 	n := 1
-	if w.runsRestored() {
+	if w.runsRestoredData() {
 		return n
 	}
 	if w.StatefulSet != nil {

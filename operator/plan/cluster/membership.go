@@ -9,10 +9,10 @@ import "metastore.io/metastore/api/v1alpha1"
 // data of an identity that must never rejoin, so the PVC is deleted first, then the pod that still mounts it,
 // and only then is a new member added. Otherwise the old pod could join as the new member with a volume that
 // is about to be deleted.
-func ordinalsWithoutMember(w *World) *Decision {
-	top := w.StatefulSet.Replicas - 1
-	if _, ok := w.member(top); !ok && top >= w.Spec.Replicas && top > 0 {
-		return act(scaleIn, top, applySet(top), "MemberRemoved", "member %d was removed from the cluster; deleting its pod", top)
+func ordinalsWithoutMember(w *State) *Decision {
+	highest := w.StatefulSet.Replicas - 1
+	if _, ok := w.member(highest); !ok && highest >= w.Spec.Replicas && highest > 0 {
+		return act(opScaleIn, highest, applyStatefulSetStep(highest), "MemberRemoved", "member %d was removed from the cluster; deleting its pod", highest)
 	}
 	for ordinal := range min(w.StatefulSet.Replicas, w.Spec.Replicas) {
 		if _, ok := w.member(ordinal); ok {
@@ -24,31 +24,31 @@ func ordinalsWithoutMember(w *World) *Decision {
 		if d := w.clearOrdinal(ordinal); d != nil {
 			return d
 		}
-		return act(replace, ordinal, w.addLearner(ordinal), "MemberRemoved",
+		return act(opReplace, ordinal, w.addLearner(ordinal), "MemberRemoved",
 			"adding a learner at ordinal %d to replace the removed member", ordinal)
 	}
 	return nil
 }
 
-func (w *World) addLearner(ordinal int) Step {
+func (w *State) addLearner(ordinal int) Step {
 	s := step(AddLearner, ordinal)
 	s.PeerTLS = wantPeerTLS(w)
 	return s
 }
 
 // clearOrdinal deletes the PVC and the pod of an ordinal that has no member.
-func (w *World) clearOrdinal(ordinal int) *Decision {
+func (w *State) clearOrdinal(ordinal int) *Decision {
 	v, hasVolume := w.Volumes[ordinal]
 	p, hasPod := w.Pods[ordinal]
 	switch {
 	case hasVolume && !v.Terminating:
-		return act(replace, ordinal, step(DeleteVolume, ordinal), "MemberRemoved",
+		return act(opReplace, ordinal, step(DeleteVolume, ordinal), "MemberRemoved",
 			"deleting the PVC of ordinal %d, which holds a removed member's data", ordinal)
 	case hasPod && p.Terminating && (p.NodeDown || p.NodeGone):
-		return act(replace, ordinal, step(ForceDeletePod, ordinal), ReasonNodeLost,
+		return act(opReplace, ordinal, step(ForceDeletePod, ordinal), ReasonNodeLost,
 			"force-deleting pod %d: its member was removed, and it cannot terminate because its node is unreachable", ordinal)
 	case hasVolume && hasPod && !p.Terminating:
-		return act(replace, ordinal, step(DeletePod, ordinal), "VolumeGivenUp",
+		return act(opReplace, ordinal, step(DeletePod, ordinal), "VolumeGivenUp",
 			"deleting pod %d because its volume is being replaced", ordinal)
 	}
 	return nil
@@ -57,30 +57,30 @@ func (w *World) clearOrdinal(ordinal int) *Decision {
 // volumesWithoutMember deletes the PVCs of members that a scale-down has removed. No member may ever start
 // from that data again, and a future member at the same ordinal needs an empty volume. PVCs that record no
 // member are left alone.
-func volumesWithoutMember(w *World) *Decision {
-	for _, ordinal := range sorted(w.Volumes) {
+func volumesWithoutMember(w *State) *Decision {
+	for _, ordinal := range sortedOrdinals(w.Volumes) {
 		v := w.Volumes[ordinal]
 		if _, ok := w.member(ordinal); ok || ordinal < w.StatefulSet.Replicas || v.Terminating || v.Member == 0 {
 			continue
 		}
-		return act(scaleIn, ordinal, step(DeleteVolume, ordinal), "MemberRemoved",
+		return act(opScaleIn, ordinal, step(DeleteVolume, ordinal), "MemberRemoved",
 			"deleting the PVC of ordinal %d, which holds a removed member's data", ordinal)
 	}
 	return nil
 }
 
 // recordMemberIDs records each member's ID on its PVC, which outlives the status and the MetaStoreCluster.
-func memberRecords(w *World) *Decision {
+func recordMemberIDs(w *State) *Decision {
 	for _, m := range w.Members {
 		v, ok := w.Volumes[m.Ordinal]
 		same := v.Member == m.ID && v.Cluster == w.ClusterID
-		if !ok || !m.Answers || v.Terminating || same && v.PeerTLS == m.PeerTLS && !v.OtherToken && !v.LacksRequests {
+		if !ok || !m.Responsive || v.Terminating || same && v.PeerTLS == m.PeerTLS && !v.TokenDiffers && !v.MissingRequests {
 			continue
 		}
 		s := step(RecordMember, m.Ordinal)
 		s.Member, s.PeerTLS = m.ID, m.PeerTLS
 		if same && v.PeerTLS != m.PeerTLS {
-			return act(rolling, m.Ordinal, s, urlChanged, "recording the new peer URL of member %d on its PVC", m.Ordinal)
+			return act(opRoll, m.Ordinal, s, reasonPeerURLChanged, "recording the new peer URL of member %d on its PVC", m.Ordinal)
 		}
 		return act(w.learnerOperation(m.Ordinal), m.Ordinal, s, "MemberStarted", "member %d has started; recording its identity on its PVC", m.Ordinal)
 	}
@@ -88,20 +88,20 @@ func memberRecords(w *World) *Decision {
 }
 
 // learnerOperation returns the operation that the learner at ordinal is part of.
-func (w *World) learnerOperation(ordinal int) v1alpha1.OperationType {
+func (w *State) learnerOperation(ordinal int) v1alpha1.OperationType {
 	switch {
-	case w.Operation.Type == replace && w.Operation.Ordinal == ordinal:
-		return replace
+	case w.Operation.Type == opReplace && w.Operation.Ordinal == ordinal:
+		return opReplace
 	case ordinal == 0 && w.StatefulSet.Replicas == 1:
-		return bootstrap
+		return opBootstrap
 	case ordinal == w.StatefulSet.Replicas-1 || ordinal >= w.StatefulSet.Replicas:
-		return scaleOut
+		return opScaleOut
 	}
-	return replace
+	return opReplace
 }
 
 // learners advances a learner toward promotion, or removes it if it is no longer needed.
-func learners(w *World) *Decision {
+func learners(w *State) *Decision {
 	for _, m := range w.Members {
 		if m.Learner && m.Ordinal >= 0 {
 			return w.advanceLearner(m)
@@ -110,35 +110,35 @@ func learners(w *World) *Decision {
 	return nil
 }
 
-func (w *World) advanceLearner(m Member) *Decision {
+func (w *State) advanceLearner(m Member) *Decision {
 	op := w.learnerOperation(m.Ordinal)
 	p, hasPod := w.Pods[m.Ordinal]
 	v, hasVolume := w.Volumes[m.Ordinal]
 	if m.Ordinal >= w.Spec.Replicas {
-		return act(scaleIn, m.Ordinal, removal(m), "NotWanted", "removing learner %d, which is no longer needed", m.Ordinal)
+		return act(opScaleIn, m.Ordinal, removeMemberStep(m), "NotWanted", "removing learner %d, which is no longer needed", m.Ordinal)
 	}
 	if m.Ordinal >= w.StatefulSet.Replicas {
-		return act(op, m.Ordinal, applySet(m.Ordinal+1), "LearnerAdded", "learner %d was added; starting its pod", m.Ordinal)
+		return act(op, m.Ordinal, applyStatefulSetStep(m.Ordinal+1), "LearnerAdded", "learner %d was added; starting its pod", m.Ordinal)
 	}
 	if hasPod && v.Terminating && !p.Terminating && m.Started {
-		return act(op, m.Ordinal, removal(m), ReasonVolumeDeleted, "%s; removing the learner so that it can rejoin", explain(m.Ordinal, ReasonVolumeDeleted))
+		return act(op, m.Ordinal, removeMemberStep(m), ReasonVolumeDeleted, "%s; removing the learner so that it can rejoin", describeFailure(m.Ordinal, ReasonVolumeDeleted))
 	}
 	if hasPod && v.Terminating && !p.Terminating {
 		return act(op, m.Ordinal, step(DeletePod, m.Ordinal), "VolumeGivenUp",
 			"deleting pod %d because its volume is being replaced", m.Ordinal)
 	}
 	// The StatefulSet controller creates a PVC only before it creates the pod, never afterwards.
-	if hasPod && !hasVolume && !p.Terminating && !m.Started && w.Now.After(p.CreatedAt.Add(w.Limits.ClaimGrace)) {
+	if hasPod && !hasVolume && !p.Terminating && !m.Started && w.Now.After(p.CreatedAt.Add(w.Limits.PVCGrace)) {
 		return act(op, m.Ordinal, step(DeletePod, m.Ordinal), "VolumeMissing",
 			"pod %d is waiting for a PVC that does not exist; recreating the pod and its PVC", m.Ordinal)
 	}
 	// A voter can return after all pods have stopped only if its PVC records it and is not being deleted.
-	if m.Answers && m.Started && m.Lag <= w.Limits.MaxLag && v.Member == m.ID && !w.claimDeleted(m.Ordinal) {
+	if m.Responsive && m.Started && m.Lag <= w.Limits.MaxLag && v.Member == m.ID && !w.pvcDeleted(m.Ordinal) {
 		s := step(Promote, m.Ordinal)
 		s.Member = m.ID
 		return act(op, m.Ordinal, s, "CaughtUp", "learner %d has caught up; promoting it to voter", m.Ordinal)
 	}
-	if reason := dataFailure(p, v); reason != "" && !m.Answers && !v.Terminating {
+	if reason := dataFailure(p, v); reason != "" && !m.Responsive && !v.Terminating {
 		return w.replaceLearner(op, m, reason)
 	}
 	return w.awaitLearner(op, m)
@@ -149,34 +149,34 @@ func (w *World) advanceLearner(m Member) *Decision {
 //
 // A learner that has never started stays in the membership and only gets a new volume, because the data on
 // the volume cannot be its own. (Its pod may still show the previous member's exit code.)
-func (w *World) replaceLearner(op v1alpha1.OperationType, m Member, reason string) *Decision {
+func (w *State) replaceLearner(op v1alpha1.OperationType, m Member, reason string) *Decision {
 	p, v := w.Pods[m.Ordinal], w.Volumes[m.Ordinal]
 	if w.Spec.Repair.Manual {
-		return w.waitSinceReported(op, m.Ordinal, 0, reason, "%s; %s", explain(m.Ordinal, reason), byHand)
+		return w.waitWithTimeout(op, m.Ordinal, 0, reason, "%s; %s", describeFailure(m.Ordinal, reason), manualRepairAdvice)
 	}
 	until := p.ReadyChangedAt.Add(w.repairGrace(reason))
-	if again := v.CreatedAt.Add(w.Limits.RepairInterval); again.After(until) {
-		until = again
+	if earliest := v.CreatedAt.Add(w.Limits.RepairInterval); earliest.After(until) {
+		until = earliest
 	}
 	if w.Now.Before(until) {
-		return wait(op, m.Ordinal, until, reason, "%s; the member will be replaced if this persists", explain(m.Ordinal, reason))
+		return wait(op, m.Ordinal, until, reason, "%s; the member will be replaced if this persists", describeFailure(m.Ordinal, reason))
 	}
 	if _, ok := w.Volumes[m.Ordinal]; !m.Started && ok {
-		return act(op, m.Ordinal, step(DeleteVolume, m.Ordinal), reason, "%s; deleting its PVC because the learner needs an empty volume", explain(m.Ordinal, reason))
+		return act(op, m.Ordinal, step(DeleteVolume, m.Ordinal), reason, "%s; deleting its PVC because the learner needs an empty volume", describeFailure(m.Ordinal, reason))
 	}
-	return act(op, m.Ordinal, removal(m), reason, "%s; removing the learner so that it can rejoin", explain(m.Ordinal, reason))
+	return act(op, m.Ordinal, removeMemberStep(m), reason, "%s; removing the learner so that it can rejoin", describeFailure(m.Ordinal, reason))
 }
 
-func (w *World) awaitLearner(op v1alpha1.OperationType, m Member) *Decision {
+func (w *State) awaitLearner(op v1alpha1.OperationType, m Member) *Decision {
 	p, ok := w.Pods[m.Ordinal]
 	switch {
 	case !ok:
-		return w.waitSinceReported(op, m.Ordinal, w.Limits.ObjectTimeout, "PodMissing",
+		return w.waitWithTimeout(op, m.Ordinal, w.Limits.ObjectTimeout, "PodMissing",
 			"waiting for the StatefulSet controller to create pod %d", m.Ordinal)
 	case p.Terminating:
 		return wait(op, m.Ordinal, p.TerminatingAt.Add(w.Limits.ObjectTimeout), "PodTerminating", "waiting for pod %d to terminate", m.Ordinal)
-	case !m.Answers:
-		return wait(op, m.Ordinal, p.CreatedAt.Add(w.Limits.StartTimeout), ReasonMemberStarting, "learner %d is starting%s", m.Ordinal, p.because())
+	case !m.Responsive:
+		return wait(op, m.Ordinal, p.CreatedAt.Add(w.Limits.StartTimeout), ReasonMemberStarting, "learner %d is starting%s", m.Ordinal, p.statusSuffix())
 	}
 	return wait(op, m.Ordinal, p.CreatedAt.Add(w.Limits.JoinTimeout), "CatchingUp", "waiting for learner %d to catch up (%d entries behind)", m.Ordinal, m.Lag)
 }

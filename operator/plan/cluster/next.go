@@ -5,15 +5,15 @@ import "time"
 // Next decides what to do next. It runs the stages in priority order, and the first stage that returns a step
 // wins, unless that step would lose data. A stage that only waits for one member may be skipped after its
 // deadline, so that one broken member does not block the steps for the others.
-func Next(w World) Decision {
-	w.DropForeignAnswers()
-	w.postponeGrowth()
+func Next(w State) Decision {
+	w.DropForeignResponses()
+	w.postponeExpansion()
 	var blocked []Blocked
 	var fallback *Decision
 	for _, stage := range stages {
 		d := stage(&w, &blocked)
 		if d != nil {
-			d = w.keepData(d)
+			d = w.preventDataLoss(d)
 		}
 		switch {
 		case d == nil:
@@ -27,7 +27,7 @@ func Next(w World) Decision {
 		}
 	}
 	if fallback == nil {
-		fallback = act(none, -1, step(Nothing, -1), ReasonSteady,
+		fallback = act(opNone, -1, step(Nothing, -1), ReasonSteady,
 			"the cluster is fully reconciled")
 	}
 	fallback.Blocked = blocked
@@ -36,78 +36,78 @@ func Next(w World) Decision {
 
 // stageResult is the decision of one stage. If the decision is a wait, yields determines when later stages
 // may act: never, after the deadline, or always.
-type verdict struct {
+type stageResult struct {
 	Decision
-	yields yield
+	yields yieldPolicy
 }
 
-type yield int
+type yieldPolicy int
 
 const (
-	never yield = iota
-	afterDeadline
-	always
+	yieldNever yieldPolicy = iota
+	yieldAfterDeadline
+	yieldAlways
 )
 
-func (v *verdict) yieldsAt(now time.Time) bool {
-	return v.Waiting() && (v.yields == always || v.yields == afterDeadline && v.Overdue(now))
+func (v *stageResult) yieldsAt(now time.Time) bool {
+	return v.Waiting() && (v.yields == yieldAlways || v.yields == yieldAfterDeadline && v.Overdue(now))
 }
 
-type stage func(w *World, blocked *[]Blocked) *verdict
+type stage func(w *State, blocked *[]Blocked) *stageResult
 
 // stages lists the stages in priority order. The stages before quorum do not need any member to respond, so
 // that even while the cluster is down a full volume can be expanded, a broken revision replaced, and a pod on
 // a lost node removed.
 var stages = []stage{
 	dataAtRisk,
-	blocking(keptPods),
+	blocking(heldPods),
 	blocking(deletion),
 	blocking(leftovers),
 	blocking(volumeFinalizers),
 	blocking(clusterFinalizer),
 	blocking(volumeOwners),
 	blocking(pause),
-	blocking(namesTaken),
+	blocking(nameConflicts),
 	blocking(restoring),
 	blocking(quorumRecovery),
 	blocking(ownedObjects),
 	certificateProblems,
 	credentialProblems,
-	outsideProblems,
+	externalProblems,
 	blocking(statefulSet),
 	volumeSizes,
-	blocking(unboundClaims),
+	blocking(unboundPVCs),
 	blocking(hibernation),
 	blocking(podsOnDeletedNodes),
 	blocking(brokenPods),
-	blocking(refusedCredentials),
+	blocking(rejectedCredentials),
 	blocking(quorum),
 	blocking(invalidSpec),
 	foreignMembers,
-	blocking(memberRecords),
-	yielding(afterDeadline, otherURLs),
+	blocking(recordMemberIDs),
+	yielding(yieldAfterDeadline, mismatchedPeerURLs),
 	blocking(corruptMembers),
-	yielding(afterDeadline, noSpace),
+	yielding(yieldAfterDeadline, noSpace),
 	blocking(ordinalsWithoutMember),
 	blocking(volumesWithoutMember),
 	blocking(authentication),
-	yielding(afterDeadline, learners),
-	yielding(always, repair),
-	yielding(always, deletedClaims),
+	yielding(yieldAfterDeadline, learners),
+	yielding(yieldAlways, repair),
+	yielding(yieldAlways, deletedPVCs),
 	blocking(peerURLs),
 	blocking(rollingUpdate),
 	blocking(scale),
 	storageClassChange,
-	yielding(always, health),
+	yielding(yieldAlways, health),
 }
 
 // blocking returns a stage whose waits block all later stages.
-func blocking(f func(*World) *Decision) stage { return yielding(never, f) }
+func blocking(f func(*State) *Decision) stage { return yielding(yieldNever, f) }
 
-func yielding(y yield, f func(*World) *Decision) stage {
-	return func(w *World, _ *[]Blocked) *verdict {
+func yielding(y yieldPolicy, f func(*State) *Decision) stage {
+	return func(w *State, _ *[]Blocked) *stageResult {
 		if d := f(w); d != nil {
-			return &verdict{Decision: *d, yields: y}
+			return &stageResult{Decision: *d, yields: y}
 		}
 		return nil
 	}
@@ -115,43 +115,43 @@ func yielding(y yield, f func(*World) *Decision) stage {
 
 // deletion handles a cluster that is being deleted, even if it is paused or unavailable. No later stage runs
 // for such a cluster.
-func deletion(w *World) *Decision {
+func deletion(w *State) *Decision {
 	switch {
 	case w.Deleting && w.HasFinalizer:
-		return lastBackup(w)
+		return finalBackup(w)
 	case w.Deleting && w.Spec.DeleteVolumes:
-		return act(none, -1, step(Nothing, -1), ReasonDeleting, "deleting the cluster and its volumes")
+		return act(opNone, -1, step(Nothing, -1), ReasonDeleting, "deleting the cluster and its volumes")
 	case w.Deleting:
-		return act(none, -1, step(Nothing, -1), ReasonDeleting, "deleting the cluster; its volumes are retained")
+		return act(opNone, -1, step(Nothing, -1), ReasonDeleting, "deleting the cluster; its volumes are retained")
 	}
 	return nil
 }
 
 // pause stops reconciliation of a paused cluster. It runs after the stages that prepare for deletion, because
 // they do not affect members and a paused cluster can be deleted too.
-func pause(w *World) *Decision {
+func pause(w *State) *Decision {
 	if !w.Spec.Paused {
 		return nil
 	}
-	return act(none, -1, step(Nothing, -1), ReasonPaused, "reconciliation is paused; the operator makes no changes")
+	return act(opNone, -1, step(Nothing, -1), ReasonPaused, "reconciliation is paused; the operator makes no changes")
 }
 
 // invalidSpec blocks membership changes while the spec is invalid, because they would require a new member
 // configuration. Earlier stages still maintain the pods and volumes, and existing members keep their current
 // configuration.
-func invalidSpec(w *World) *Decision {
+func invalidSpec(w *State) *Decision {
 	if w.SpecError == "" {
 		return nil
 	}
-	return w.waitSinceReported(setup, -1, 0, ReasonConfigInvalid, "%s", w.SpecError)
+	return w.waitWithTimeout(opSetup, -1, 0, ReasonConfigInvalid, "%s", w.SpecError)
 }
 
 // health reports the first unhealthy member.
-func health(w *World) *Decision {
+func health(w *State) *Decision {
 	m, ok := w.firstUnhealthy(-1)
 	if !ok {
 		return nil
 	}
-	return w.waitSinceReported(heal, m.Ordinal, w.Limits.StartTimeout, ReasonMemberUnhealthy,
-		"member %d %s", m.Ordinal, w.unhealthy(m))
+	return w.waitWithTimeout(opHeal, m.Ordinal, w.Limits.StartTimeout, ReasonMemberUnhealthy,
+		"member %d %s", m.Ordinal, w.unhealthyReason(m))
 }

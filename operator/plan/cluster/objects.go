@@ -4,13 +4,13 @@ import "metastore.io/metastore/api/v1alpha1"
 
 // ownedObjects applies the owned objects other than the StatefulSet, ending with the members' ConfigMap. Pods
 // read the ConfigMap at startup, so it must be written before any pod that needs it is created.
-func ownedObjects(w *World) *Decision {
+func ownedObjects(w *State) *Decision {
 	if len(w.ObjectsToApply) > 0 {
 		s := step(ApplyObject, -1)
 		s.Object = w.ObjectsToApply[0]
-		return act(setup, -1, s, "ObjectDiffers", "applying %s, which is missing or out of date", s.Object)
+		return act(opSetup, -1, s, "ObjectDiffers", "applying %s, which is missing or out of date", s.Object)
 	}
-	if w.SettingsDiffer {
+	if w.ConfigMapDiffers {
 		op, ordinal := w.membershipOperation()
 		return act(op, ordinal, step(WriteSettings, -1), "SettingsDiffer",
 			"updating the members' startup configuration to match the membership and the spec")
@@ -20,23 +20,23 @@ func ownedObjects(w *World) *Decision {
 
 // statefulSet creates the StatefulSet, keeps its pod template up to date, and ensures that it has enough
 // replicas for the existing members. Scaling is left to the stages that change the membership.
-func statefulSet(w *World) *Decision {
+func statefulSet(w *State) *Decision {
 	switch {
 	case w.StatefulSet == nil:
-		return w.createSet()
+		return w.createStatefulSet()
 	case w.StatefulSet.Terminating:
-		return w.waitSinceReported(setup, -1, w.Limits.ObjectTimeout, "SetTerminating",
+		return w.waitWithTimeout(opSetup, -1, w.Limits.ObjectTimeout, "SetTerminating",
 			"waiting for the terminating StatefulSet to disappear before recreating it")
 	}
 	if need := w.neededReplicas(); need > w.StatefulSet.Replicas && !w.Spec.Hibernated && !w.stoppedForRemoval(need-1) {
-		return act(setup, need-1, applySet(need), "SetTooSmall",
+		return act(opSetup, need-1, applyStatefulSetStep(need), "SetTooSmall",
 			"scaling up the StatefulSet: it has %d replicas, but member %d exists", w.StatefulSet.Replicas, need-1)
 	}
 	if w.StatefulSet.Differs {
-		return act(setup, -1, applySet(w.StatefulSet.Replicas), "SpecChanged", "updating the pod template to match the spec")
+		return act(opSetup, -1, applyStatefulSetStep(w.StatefulSet.Replicas), "SpecChanged", "updating the pod template to match the spec")
 	}
 	if !w.StatefulSet.Observed {
-		return w.waitSinceReported(setup, -1, w.Limits.ObjectTimeout, "SetNotObserved",
+		return w.waitWithTimeout(opSetup, -1, w.Limits.ObjectTimeout, "SetNotObserved",
 			"waiting for the StatefulSet controller to observe the latest spec")
 	}
 	return nil
@@ -44,17 +44,17 @@ func statefulSet(w *World) *Decision {
 
 // membershipOperation returns the membership change that the status last reported, or opSetup if there is
 // none. The ConfigMap is rewritten in the middle of such a change, and that step is reported as part of it.
-func (w *World) membershipOperation() (op v1alpha1.OperationType, ordinal int) {
+func (w *State) membershipOperation() (op v1alpha1.OperationType, ordinal int) {
 	switch w.Operation.Type {
-	case bootstrap, scaleOut, scaleIn, replace:
+	case opBootstrap, opScaleOut, opScaleIn, opReplace:
 		return w.Operation.Type, w.Operation.Ordinal
 	}
-	return setup, -1
+	return opSetup, -1
 }
 
 // createStatefulSet creates the StatefulSet with one replica for a new cluster, or with the previous number
 // of replicas otherwise. PVCs retained from a deleted cluster bring their members back.
-func (w *World) createSet() *Decision {
+func (w *State) createStatefulSet() *Decision {
 	if d := invalidSpec(w); d != nil {
 		return d
 	}
@@ -69,19 +69,19 @@ func (w *World) createSet() *Decision {
 	}
 	n := 1
 	if w.Spec.Hibernated {
-		return act(setup, -1, applySet(0), "SetMissing", "creating the missing StatefulSet with no replicas because the cluster is hibernated")
+		return act(opSetup, -1, applyStatefulSetStep(0), "SetMissing", "creating the missing StatefulSet with no replicas because the cluster is hibernated")
 	}
 	if w.Bootstrapped {
-		n = w.foundReplicas()
-		return act(setup, -1, applySet(n), "SetMissing", "recreating the missing StatefulSet with %d replicas, one per existing member", n)
+		n = w.inferredReplicas()
+		return act(opSetup, -1, applyStatefulSetStep(n), "SetMissing", "recreating the missing StatefulSet with %d replicas, one per existing member", n)
 	}
-	return act(bootstrap, 0, applySet(n), "SeedMissing", "bootstrapping the cluster with its first member")
+	return act(opBootstrap, 0, applyStatefulSetStep(n), "SeedMissing", "bootstrapping the cluster with its first member")
 }
 
 // neededReplicas returns the number of replicas that the known members require, in case someone else scaled
 // the StatefulSet down. A learner that has never started is not counted, because the learners stage creates
 // its pod. A cluster that is not bootstrapped yet needs one replica.
-func (w *World) neededReplicas() int {
+func (w *State) neededReplicas() int {
 	n := 0
 	for _, m := range w.Members {
 		if m.Started {
@@ -91,13 +91,13 @@ func (w *World) neededReplicas() int {
 	switch {
 	case !w.Bootstrapped:
 		return 1
-	case w.ListKnown:
+	case w.MembershipKnown:
 		return n
 	}
-	return w.foundReplicas()
+	return w.inferredReplicas()
 }
 
-func applySet(replicas int) Step {
+func applyStatefulSetStep(replicas int) Step {
 	s := step(ApplySet, -1)
 	s.Replicas = replicas
 	return s
@@ -109,9 +109,9 @@ func applySet(replicas int) Step {
 //
 // Changing the template requires recreating the StatefulSet. That is deferred while a new StatefulSet could
 // not be created, because lost pods must still be replaced.
-func volumeSizes(w *World, blocked *[]Blocked) *verdict {
+func volumeSizes(w *State, blocked *[]Blocked) *stageResult {
 	stuck := false
-	for _, ordinal := range sorted(w.Volumes) {
+	for _, ordinal := range sortedOrdinals(w.Volumes) {
 		v := w.Volumes[ordinal]
 		if ordinal >= w.StatefulSet.Replicas || v.Terminating || v.Lost || v.RequestBytes >= w.Spec.VolumeBytes {
 			continue
@@ -119,33 +119,33 @@ func volumeSizes(w *World, blocked *[]Blocked) *verdict {
 		if v.Expandable {
 			s := step(GrowVolume, ordinal)
 			s.Bytes = w.Spec.VolumeBytes
-			return &verdict{Decision: *act(growing, ordinal, s, "VolumeTooSmall",
+			return &stageResult{Decision: *act(opGrowStorage, ordinal, s, "VolumeTooSmall",
 				"expanding the PVC of member %d from %d to %d bytes", ordinal, v.RequestBytes, w.Spec.VolumeBytes)}
 		}
-		stuck = stuck || !v.OtherClass // changing the class replaces the volume anyway
+		stuck = stuck || !v.StorageClassDiffers // changing the class replaces the volume anyway
 	}
 	if stuck {
-		*blocked = append(*blocked, Blocked{Reason: ReasonVolumeCannot, Message: "spec.storage.size was increased, but the storage " +
+		*blocked = append(*blocked, Blocked{Reason: ReasonVolumeCannotGrow, Message: "spec.storage.size was increased, but the storage " +
 			"class of the existing volumes does not allow expansion; set allowVolumeExpansion on the class if its driver " +
 			"supports it, or migrate to another class (spec.storage.storageClassName)"})
 		return nil
 	}
-	if w.StatefulSet.ClaimsDiffer && !w.createSet().Waiting() {
-		return &verdict{Decision: *act(growing, -1, step(DropSet, -1), "ClaimTemplateDiffers",
+	if w.StatefulSet.ClaimTemplateDiffers && !w.createStatefulSet().Waiting() {
+		return &stageResult{Decision: *act(opGrowStorage, -1, step(DropSet, -1), "ClaimTemplateDiffers",
 			"recreating the StatefulSet to update the size and storage class of its volume claim template; its pods keep running")}
 	}
-	if d := w.growFull(); d != nil {
-		return &verdict{Decision: *d}
+	if d := w.expandFullVolumes(); d != nil {
+		return &stageResult{Decision: *d}
 	}
 	return nil
 }
 
 // expandFullVolumes expands the volumes if a member has exited because its volume is full.
-func (w *World) growFull() *Decision {
-	next := w.nextSize()
-	for _, ordinal := range sorted(w.Pods) {
+func (w *State) expandFullVolumes() *Decision {
+	next := w.nextAutoGrowBytes()
+	for _, ordinal := range sortedOrdinals(w.Pods) {
 		if next > 0 && w.Pods[ordinal].ExitCode == ExitVolumeFull && !w.Pods[ordinal].Ready {
-			return w.growTo(ordinal, next, ReasonVolumeFull)
+			return w.expandVolumesTo(ordinal, next, ReasonVolumeFull)
 		}
 	}
 	return nil

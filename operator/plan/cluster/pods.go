@@ -7,10 +7,10 @@ import (
 	"slices"
 )
 
-func sorted[V any](m map[int]V) []int { return slices.Sorted(maps.Keys(m)) }
+func sortedOrdinals[V any](m map[int]V) []int { return slices.Sorted(maps.Keys(m)) }
 
 // member returns the member at the given ordinal.
-func (w *World) member(ordinal int) (Member, bool) {
+func (w *State) member(ordinal int) (Member, bool) {
 	for _, m := range w.Members {
 		if m.Ordinal == ordinal {
 			return m, true
@@ -21,24 +21,24 @@ func (w *World) member(ordinal int) (Member, bool) {
 
 // unhealthyReason returns a phrase that explains why m is unhealthy, to follow "member N" in a message, or ""
 // if m is healthy. A healthy member has a ready pod, responds, and is caught up.
-func (w *World) unhealthy(m Member) string {
+func (w *State) unhealthyReason(m Member) string {
 	p, ok := w.Pods[m.Ordinal]
 	switch {
 	case m.Ordinal < 0:
 		return "is not managed by the operator"
 	case !ok:
 		return "has no pod"
-	case p.Terminating && p.Kept:
+	case p.Terminating && p.Held:
 		return "is stopped for offline volume expansion"
 	case p.Terminating:
 		return "has a terminating pod"
-	case !p.Ready && p.Waiting != "":
-		return fmt.Sprintf("is not running: %s", p.Waiting)
+	case !p.Ready && p.WaitingReason != "":
+		return fmt.Sprintf("is not running: %s", p.WaitingReason)
 	case !p.Ready && !p.Running:
 		return "is not running"
 	case !p.Ready:
 		return "is not ready"
-	case !m.Answers:
+	case !m.Responsive:
 		return "is not responding"
 	case m.Lag > w.Limits.MaxLag:
 		return fmt.Sprintf("is %d entries behind", m.Lag)
@@ -48,13 +48,13 @@ func (w *World) unhealthy(m Member) string {
 
 // countVoters returns the total number of voters, and the number of healthy voters other than the one at
 // ordinal except (-1 for none).
-func (w *World) voters(except int) (all, healthy int) {
+func (w *State) countVoters(except int) (all, healthy int) {
 	for _, m := range w.Members {
 		if m.Learner {
 			continue
 		}
 		all++
-		if m.Ordinal != except && w.unhealthy(m) == "" {
+		if m.Ordinal != except && w.unhealthyReason(m) == "" {
 			healthy++
 		}
 	}
@@ -63,10 +63,10 @@ func (w *World) voters(except int) (all, healthy int) {
 
 // firstUnhealthy returns the unhealthy member with the lowest ordinal. It skips the
 // ordinal except (-1 for none).
-func (w *World) firstUnhealthy(except int) (Member, bool) {
+func (w *State) firstUnhealthy(except int) (Member, bool) {
 	members := slices.SortedFunc(slices.Values(w.Members), func(a, b Member) int { return cmp.Compare(a.Ordinal, b.Ordinal) })
 	for _, m := range members {
-		if m.Ordinal != except && w.unhealthy(m) != "" {
+		if m.Ordinal != except && w.unhealthyReason(m) != "" {
 			return m, true
 		}
 	}
@@ -74,7 +74,7 @@ func (w *World) firstUnhealthy(except int) (Member, bool) {
 }
 
 // boolToInt returns 1 for true and 0 for false, so that false sorts first.
-func rank(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}
@@ -85,17 +85,17 @@ func rank(b bool) int {
 func majority(n int) int { return n/2 + 1 }
 
 // outdated reports whether a pod must be recreated from the current template.
-func (w *World) outdated(p Pod) bool {
+func (w *State) outdated(p Pod) bool {
 	return p.NeedsRestart != "" || w.StatefulSet.Revision != "" && p.Revision != w.StatefulSet.Revision
 }
 
 // podsOnDeletedNodes force-deletes pods whose Node object no longer exists, because no kubelet is left to run
 // them or confirm their termination. It never force-deletes pods on a node that is only unreachable, which
 // may return with its member still running.
-func podsOnDeletedNodes(w *World) *Decision {
-	for _, ordinal := range sorted(w.Pods) {
-		if p := w.Pods[ordinal]; p.NodeGone && !p.Ready && !w.mustStay(ordinal) {
-			return act(heal, ordinal, step(ForceDeletePod, ordinal), ReasonNodeLost,
+func podsOnDeletedNodes(w *State) *Decision {
+	for _, ordinal := range sortedOrdinals(w.Pods) {
+		if p := w.Pods[ordinal]; p.NodeGone && !p.Ready && !w.protectsLastCopy(ordinal) {
+			return act(opHeal, ordinal, step(ForceDeletePod, ordinal), ReasonNodeLost,
 				"force-deleting pod %d because its node no longer exists", ordinal)
 		}
 	}
@@ -108,7 +108,7 @@ func podsOnDeletedNodes(w *World) *Decision {
 // A new pod that fails because of its data says nothing about the revision. An unschedulable new pod protects
 // only old pods that are running, unless it violates a topology spread constraint: the next pod, whose volume
 // may be bound to the same node, would then be unschedulable too.
-func (w *World) maySuffice(old Pod) bool {
+func (w *State) shouldKeepOldPod(old Pod) bool {
 	if !old.WasReady {
 		return false
 	}
@@ -117,12 +117,12 @@ func (w *World) maySuffice(old Pod) bool {
 		switch {
 		case !ok, p.Terminating && !p.NodeDown && !p.NodeGone:
 			return true
-		case p.Terminating, w.outdated(p), dataFailure(p, w.Volumes[ordinal]) != "", startObstacle(p) != "":
-		case p.Unscheduled:
+		case p.Terminating, w.outdated(p), dataFailure(p, w.Volumes[ordinal]) != "", startupBlocker(p) != "":
+		case p.Unschedulable:
 			if old.Running || p.ViolatesSpread {
 				return true
 			}
-		case !p.Running, w.Now.Before(p.StartedAt.Add(w.Limits.SilentGrace)):
+		case !p.Running, w.Now.Before(p.StartedAt.Add(w.Limits.UnresponsiveGrace)):
 			return true
 		}
 	}
@@ -135,23 +135,23 @@ func (w *World) maySuffice(old Pod) bool {
 //
 // Until the new revision has proven that it runs, pods that were once ready are not replaced. Such a pod may
 // only be missing quorum, or its node may be starting.
-func brokenPods(w *World) *Decision {
-	ordinals := sorted(w.Pods)
+func brokenPods(w *State) *Decision {
+	ordinals := sortedOrdinals(w.Pods)
 	slices.SortStableFunc(ordinals, func(a, b int) int {
-		return cmp.Compare(rank(w.Pods[a].Running), rank(w.Pods[b].Running))
+		return cmp.Compare(boolToInt(w.Pods[a].Running), boolToInt(w.Pods[b].Running))
 	})
 	for _, ordinal := range ordinals {
 		p := w.Pods[ordinal]
-		if p.Ready || p.Terminating || !w.outdated(p) || ordinal >= w.StatefulSet.Replicas || w.mustStay(ordinal) {
+		if p.Ready || p.Terminating || !w.outdated(p) || ordinal >= w.StatefulSet.Replicas || w.protectsLastCopy(ordinal) {
 			continue
 		}
-		if m, ok := w.member(ordinal); ok && m.Answers {
+		if m, ok := w.member(ordinal); ok && m.Responsive {
 			continue
 		}
-		if p.Running && w.Now.Before(p.ReadyChangedAt.Add(w.Limits.SilentGrace)) || w.maySuffice(p) {
+		if p.Running && w.Now.Before(p.ReadyChangedAt.Add(w.Limits.UnresponsiveGrace)) || w.shouldKeepOldPod(p) {
 			continue
 		}
-		return act(rolling, ordinal, w.deletePod(ordinal), "BrokenRevision", "replacing pod %d, which %s and is not working", ordinal, w.whyRestart(ordinal))
+		return act(opRoll, ordinal, w.deletePod(ordinal), "BrokenRevision", "replacing pod %d, which %s and is not working", ordinal, w.restartReason(ordinal))
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ type Survivor struct {
 	// the logs of a majority, so the surviving member with the most up-to-date log has the most acknowledged
 	// entries. The commit index is a weaker signal, because it lags behind.
 	LogTerm, LogIndex uint64
-	Committed         uint64
+	CommitIndex       uint64
 	// OtherLogs holds the last log entry of each additional Raft group, by group ID; LogTerm and LogIndex
 	// describe group 1. OtherLogs is nil if the member runs an older version that does not report it.
 	OtherLogs map[int]LogEnd
@@ -30,30 +30,30 @@ type LogEnd struct{ Term, Index uint64 }
 type Recovery struct {
 	Ordinal int
 	// ID identifies the recovery. The survivor persists it with its data.
-	Word string
+	ID string
 }
 
 // Candidate describes a member at the start of a quorum recovery.
 type Candidate struct {
-	Ordinal int
-	Answers bool
+	Ordinal    int
+	Responsive bool
 	Survivor
 	// LossReason is the reason why the member is permanently lost or cannot restart, or empty if it may come
 	// back.
-	Finding string
+	LossReason string
 }
 
 // Candidates returns every member that the cluster had, ordered by ordinal.
-func Candidates(w World) []Candidate {
+func Candidates(w State) []Candidate {
 	var out []Candidate
-	for ordinal := range w.foundReplicas() {
+	for ordinal := range w.inferredReplicas() {
 		s, ok := w.Survivors[ordinal]
-		c := Candidate{Ordinal: ordinal, Answers: ok, Survivor: s}
+		c := Candidate{Ordinal: ordinal, Responsive: ok, Survivor: s}
 		switch {
 		case !ok:
-			c.Finding = dataFailure(w.Pods[ordinal], w.Volumes[ordinal])
-		case w.claimDeleted(ordinal):
-			c.Finding = ReasonVolumeDeleted
+			c.LossReason = dataFailure(w.Pods[ordinal], w.Volumes[ordinal])
+		case w.pvcDeleted(ordinal):
+			c.LossReason = ReasonVolumeDeleted
 		}
 		out = append(out, c)
 	}
@@ -62,36 +62,36 @@ func Candidates(w World) []Candidate {
 
 // DataLost reports whether quorum is permanently lost, because too many members are known to have lost their
 // data.
-func (w *World) DataLost() bool {
+func (w *State) DataLost() bool {
 	all := Candidates(*w)
-	return !w.ListKnown && len(all)-countLost(all) < majority(len(all))
+	return !w.MembershipKnown && len(all)-countLost(all) < majority(len(all))
 }
 
 // QuorumLoss summarizes the state of the members of a cluster that has no quorum.
-type Remains struct {
+type QuorumLoss struct {
 	// Members is the total. Lost members are known to have no data. Unresponsive members may still have
 	// theirs.
-	Members, Lost, Silent int
+	Members, Lost, Unresponsive int
 	// Survivor is the ordinal that a recovery would force a new cluster from, or -1 if no recovery is
 	// possible.
 	Survivor int
 }
 
 // AssessQuorumLoss classifies the members the same way a quorum recovery would.
-func (w *World) Remains() Remains {
+func (w *State) AssessQuorumLoss() QuorumLoss {
 	all := Candidates(*w)
-	r := Remains{Members: len(all), Lost: countLost(all), Survivor: -1}
-	r.Silent = r.Members - r.Lost - countAnswering(all)
-	if best, _, ok := bestCandidate(all); ok && countAnswering(all) < majority(len(all)) {
+	r := QuorumLoss{Members: len(all), Lost: countLost(all), Survivor: -1}
+	r.Unresponsive = r.Members - r.Lost - countResponsive(all)
+	if best, _, ok := bestCandidate(all); ok && countResponsive(all) < majority(len(all)) {
 		r.Survivor = best.Ordinal
 	}
 	return r
 }
 
-func countAnswering(all []Candidate) int {
+func countResponsive(all []Candidate) int {
 	n := 0
 	for _, c := range all {
-		if c.Answers {
+		if c.Responsive {
 			n++
 		}
 	}
@@ -102,7 +102,7 @@ func countAnswering(all []Candidate) int {
 func countLost(all []Candidate) int {
 	n := 0
 	for _, c := range all {
-		if !c.Answers && c.Finding != "" {
+		if !c.Responsive && c.LossReason != "" {
 			n++
 		}
 	}
@@ -111,7 +111,7 @@ func countLost(all []Candidate) int {
 
 // RecoveryID returns the ID of a recovery from this member in its current state. Every recovery appends
 // entries to the log, so no ID is used twice.
-func (s Survivor) RecoveryWord() string {
+func (s Survivor) RecoveryID() string {
 	return fmt.Sprintf("term-%d-index-%d", s.LogTerm, s.LogIndex)
 }
 
@@ -119,10 +119,10 @@ func (s Survivor) RecoveryWord() string {
 // have newer entries. If every member is behind in some group, it picks the one with the most up-to-date log
 // in group 1. ok is false if no member responds.
 func bestCandidate(all []Candidate) (best Candidate, behind []int, ok bool) {
-	able := slices.DeleteFunc(slices.Clone(all), func(c Candidate) bool { return !c.Answers || c.Finding != "" })
-	for _, c := range able {
-		b := c.behind(able)
-		better := cmp.Or(-cmp.Compare(min(len(b), 1), min(len(behind), 1)), c.log(1).compare(best.log(1)), cmp.Compare(c.Committed, best.Committed)) > 0
+	eligible := slices.DeleteFunc(slices.Clone(all), func(c Candidate) bool { return !c.Responsive || c.LossReason != "" })
+	for _, c := range eligible {
+		b := c.laggingGroups(eligible)
+		better := cmp.Or(-cmp.Compare(min(len(b), 1), min(len(behind), 1)), c.logEnd(1).compare(best.logEnd(1)), cmp.Compare(c.CommitIndex, best.CommitIndex)) > 0
 		if !ok || better {
 			best, behind, ok = c, b, true
 		}
@@ -131,7 +131,7 @@ func bestCandidate(all []Candidate) (best Candidate, behind []int, ok bool) {
 }
 
 // logEnd returns the last entry of the member's log for a Raft group.
-func (s Survivor) log(group int) LogEnd {
+func (s Survivor) logEnd(group int) LogEnd {
 	if group == 1 {
 		return LogEnd{s.LogTerm, s.LogIndex}
 	}
@@ -144,14 +144,14 @@ func (e LogEnd) compare(o LogEnd) int {
 
 // laggingGroups returns the sorted IDs of the Raft groups in which another candidate has newer entries.
 // Members that run an older version are compared only in group 1; see membersWithoutGroupLogs.
-func (s Survivor) behind(all []Candidate) []int {
+func (s Survivor) laggingGroups(all []Candidate) []int {
 	behind := map[int]bool{}
 	for _, o := range all {
 		for _, group := range append(slices.Collect(maps.Keys(o.OtherLogs)), 1) {
 			if group != 1 && s.OtherLogs == nil {
 				continue
 			}
-			if s.log(group).compare(o.log(group)) < 0 {
+			if s.logEnd(group).compare(o.logEnd(group)) < 0 {
 				behind[group] = true
 			}
 		}
@@ -161,73 +161,73 @@ func (s Survivor) behind(all []Candidate) []int {
 
 // membersWithoutGroupLogs returns the ordinals of the candidates that do not report their logs for additional
 // Raft groups, or nil if the cluster has no such groups.
-func silentMembers(all []Candidate) (silent []int) {
-	areGroups := false
+func membersWithoutGroupLogs(all []Candidate) (unreported []int) {
+	hasOtherGroups := false
 	for _, c := range all {
-		areGroups = areGroups || len(c.OtherLogs) > 0
-		if c.Answers && c.Finding == "" && c.OtherLogs == nil {
-			silent = append(silent, c.Ordinal)
+		hasOtherGroups = hasOtherGroups || len(c.OtherLogs) > 0
+		if c.Responsive && c.LossReason == "" && c.OtherLogs == nil {
+			unreported = append(unreported, c.Ordinal)
 		}
 	}
-	if !areGroups {
+	if !hasOtherGroups {
 		return nil
 	}
-	return silent
+	return unreported
 }
 
 // beginRecovery decides whether to force a new cluster from a surviving member. Doing so loses the writes
 // that only the lost members had, so the user must approve it: either once with an annotation, or in the spec
 // for the case that too many members are known to be lost. The spec does not cover members that are only
 // unresponsive. They may be running where the operator cannot reach them, which would cause a split brain.
-func (w *World) beginRecovery() *Decision {
+func (w *State) beginRecovery() *Decision {
 	all := Candidates(*w)
-	members, answer, lost := len(all), countAnswering(all), countLost(all)
+	members, responsive, lost := len(all), countResponsive(all), countLost(all)
 	switch {
-	case answer >= majority(members), !w.RecoveryAllowed && !w.DataLost():
+	case responsive >= majority(members), !w.RecoveryApproved && !w.DataLost():
 		return nil
 	case members == 1:
 		return nil
 	}
 	survivor, behind, ok := bestCandidate(all)
 	if !ok {
-		return w.waitSinceReported(findQuorum, -1, 0, ReasonQuorumLost,
+		return w.waitWithTimeout(opAwaitQuorum, -1, 0, ReasonQuorumLost,
 			"%d of %d members are lost and none of the others responds, so there is no member to recover from; restore a backup", lost, members)
 	}
-	what := fmt.Sprintf("member %d is the most up-to-date of the %d responding members (%d in total), with its log ending at term %d, index %d",
-		survivor.Ordinal, answer, members, survivor.LogTerm, survivor.LogIndex)
+	summary := fmt.Sprintf("member %d is the most up-to-date of the %d responding members (%d in total), with its log ending at term %d, index %d",
+		survivor.Ordinal, responsive, members, survivor.LogTerm, survivor.LogIndex)
 	if len(behind) > 0 {
-		what += fmt.Sprintf("; however, other members have newer writes in Raft groups %v, which would be lost", behind)
+		summary += fmt.Sprintf("; however, other members have newer writes in Raft groups %v, which would be lost", behind)
 	}
-	silent := silentMembers(all)
-	if len(silent) > 0 {
-		what += fmt.Sprintf("; however, members %v run an older version and do not report their logs for other Raft groups", silent)
+	unreported := membersWithoutGroupLogs(all)
+	if len(unreported) > 0 {
+		summary += fmt.Sprintf("; however, members %v run an older version and do not report their logs for other Raft groups", unreported)
 	}
 	// If no member is known to have the newest writes of every group, the user has to decide.
-	if !w.RecoveryAllowed && (!w.Spec.Repair.RecoverQuorum || len(behind)+len(silent) > 0) {
-		return w.waitSinceReported(findQuorum, -1, 0, ReasonQuorumLost,
+	if !w.RecoveryApproved && (!w.Spec.Repair.RecoverQuorum || len(behind)+len(unreported) > 0) {
+		return w.waitWithTimeout(opAwaitQuorum, -1, 0, ReasonQuorumLost,
 			"quorum is permanently lost because %d of %d members have lost their data; %s; to force a new cluster from it, set the "+
 				"cluster's annotation %s to %s, or restore a backup",
-			lost, members, what, v1alpha1.AnnotationRecoverQuorum, w.NextPermission)
+			lost, members, summary, v1alpha1.AnnotationRecoverQuorum, w.NextApproval)
 	}
 	grace := w.Limits.LostGrace
-	if w.RecoveryAllowed {
+	if w.RecoveryApproved {
 		grace = w.Limits.RepairGrace
 	}
-	if until := w.waitBegan(recovering, -1, ReasonQuorumLost).Add(w.grace(grace)); w.Now.Before(until) {
-		return wait(recovering, -1, until, ReasonQuorumLost, "%s; a new cluster will be forced from it unless quorum returns", what)
+	if until := w.waitStart(opRecover, -1, ReasonQuorumLost).Add(w.gracePeriod(grace)); w.Now.Before(until) {
+		return wait(opRecover, -1, until, ReasonQuorumLost, "%s; a new cluster will be forced from it unless quorum returns", summary)
 	}
 	s := step(MarkSurvivor, survivor.Ordinal)
 	s.Member = survivor.Member
-	return act(recovering, survivor.Ordinal, s, ReasonQuorumLost, "%s; forcing a new cluster from it", what)
+	return act(opRecover, survivor.Ordinal, s, ReasonQuorumLost, "%s; forcing a new cluster from it", summary)
 }
 
 // usedApprovalSuffix returns a message suffix that explains why the user's approval has no effect, or "" if
 // no used approval is set.
-func (w *World) usedPermission() string {
-	if !w.PermissionUsed {
+func (w *State) usedApprovalSuffix() string {
+	if !w.ApprovalUsed {
 		return ""
 	}
-	return fmt.Sprintf("; the value of the annotation %s was already used: to force a new cluster from the responding members, set it to %s", v1alpha1.AnnotationRecoverQuorum, w.NextPermission)
+	return fmt.Sprintf("; the value of the annotation %s was already used: to force a new cluster from the responding members, set it to %s", v1alpha1.AnnotationRecoverQuorum, w.NextApproval)
 }
 
 // quorumRecovery continues a recovery that has started. It first stops all pods, so that no member of the old
@@ -236,97 +236,97 @@ func (w *World) usedPermission() string {
 // ordinals have no member and get new members on new volumes.
 //
 // The recovery ends early if the old quorum returns and is stable.
-func quorumRecovery(w *World) *Decision {
+func quorumRecovery(w *State) *Decision {
 	if w.Recovery == nil {
-		return w.dropConfirmation()
+		return w.dropApproval()
 	}
 	ordinal := w.Recovery.Ordinal
 	end := step(EndRecovery, ordinal)
 	switch {
-	case w.ListKnown && w.quorumStays():
-		return act(recovering, ordinal, end, "QuorumServes", "quorum is available; the recovery is complete")
+	case w.MembershipKnown && w.quorumIsStable():
+		return act(opRecover, ordinal, end, "QuorumServes", "quorum is available; the recovery is complete")
 	case w.Volumes[ordinal].Terminating || dataFailure(w.Pods[ordinal], w.Volumes[ordinal]) != "":
-		return act(recovering, ordinal, end, "SurvivorLost", "member %d has also lost its data; choosing another member to recover from", ordinal)
+		return act(opRecover, ordinal, end, "SurvivorLost", "member %d has also lost its data; choosing another member to recover from", ordinal)
 	case w.SpecError != "":
 		return invalidSpec(w)
-	case w.SettingsRecovery == w.Recovery.Word:
+	case w.ConfiguredRecoveryID == w.Recovery.ID:
 		return w.startSurvivor(ordinal)
 	}
-	if d := w.stopAllPods(recovering, ReasonQuorumLost, "before forcing a new cluster"); d != nil {
+	if d := w.stopAllPods(opRecover, ReasonQuorumLost, "before forcing a new cluster"); d != nil {
 		return d
 	}
-	return act(recovering, ordinal, step(WriteSettings, -1), "PodsGone", "all pods have stopped; configuring member %d to force a new cluster", ordinal)
+	return act(opRecover, ordinal, step(WriteSettings, -1), "PodsGone", "all pods have stopped; configuring member %d to force a new cluster", ordinal)
 }
 
 // quorumIsStable reports whether a majority of the voters responds and will keep its data. A member whose PVC
 // was deleted loses its data when its pod terminates, and the recovery may be terminating that pod right now.
-func (w *World) quorumStays() bool {
-	voters, stay := 0, 0
+func (w *State) quorumIsStable() bool {
+	voters, stable := 0, 0
 	for _, m := range w.Members {
 		if m.Learner {
 			continue
 		}
 		voters++
-		if m.Answers && !(w.claimDeleted(m.Ordinal) && w.Pods[m.Ordinal].Terminating) {
-			stay++
+		if m.Responsive && !(w.pvcDeleted(m.Ordinal) && w.Pods[m.Ordinal].Terminating) {
+			stable++
 		}
 	}
-	return stay >= majority(voters)
+	return stable >= majority(voters)
 }
 
 // dropApproval removes the user's recovery approval once it is no longer needed.
-func (w *World) dropConfirmation() *Decision {
-	if !w.RecoveryAllowed || !w.ListKnown {
+func (w *State) dropApproval() *Decision {
+	if !w.RecoveryApproved || !w.MembershipKnown {
 		return nil
 	}
-	return act(recovering, -1, step(DropConfirmation, -1), "QuorumServes", "quorum is available; removing the annotation that "+
+	return act(opRecover, -1, step(DropConfirmation, -1), "QuorumServes", "quorum is available; removing the annotation that "+
 		"approves forcing a new cluster")
 }
 
 // stopAllPods stops all pods. A pod on an unreachable node is force-deleted, because its termination cannot
 // be confirmed. That is acceptable here: either the loss is certain or the user has approved it.
-func (w *World) stopAllPods(op v1alpha1.OperationType, reason, before string) *Decision {
+func (w *State) stopAllPods(op v1alpha1.OperationType, reason, purpose string) *Decision {
 	if w.StatefulSet != nil && w.StatefulSet.Replicas > 0 {
-		return act(op, -1, applySet(0), reason, "stopping all pods %s", before)
+		return act(op, -1, applyStatefulSetStep(0), reason, "stopping all pods %s", purpose)
 	}
-	ordinals := sorted(w.Pods)
+	ordinals := sortedOrdinals(w.Pods)
 	for _, ordinal := range ordinals {
 		p := w.Pods[ordinal]
 		switch {
 		case p.NodeGone || p.Terminating && p.NodeDown:
 			return act(op, ordinal, step(ForceDeletePod, ordinal), ReasonNodeLost, "force-deleting pod %d because its node is lost", ordinal)
 		case !p.Terminating && w.StatefulSet == nil:
-			return act(op, ordinal, step(DeletePod, ordinal), reason, "stopping pod %d %s", ordinal, before)
+			return act(op, ordinal, step(DeletePod, ordinal), reason, "stopping pod %d %s", ordinal, purpose)
 		}
 	}
 	if len(ordinals) == 0 {
 		return nil
 	}
-	return w.waitSinceReported(op, ordinals[0], w.Limits.ObjectTimeout, "PodTerminating", "waiting for pod %d to terminate", ordinals[0])
+	return w.waitWithTimeout(op, ordinals[0], w.Limits.ObjectTimeout, "PodTerminating", "waiting for pod %d to terminate", ordinals[0])
 }
 
 // startSurvivor starts the survivor and waits for it to serve. If the pod runs for a while without serving,
 // it is restarted, because it may have started with a stale ConfigMap.
-func (w *World) startSurvivor(ordinal int) *Decision {
+func (w *State) startSurvivor(ordinal int) *Decision {
 	if w.StatefulSet == nil || w.StatefulSet.Replicas != ordinal+1 {
-		return act(recovering, ordinal, applySet(ordinal+1), "SettingsWritten", "forcing a new cluster from member %d", ordinal)
+		return act(opRecover, ordinal, applyStatefulSetStep(ordinal+1), "SettingsWritten", "forcing a new cluster from member %d", ordinal)
 	}
 	p, ok := w.Pods[ordinal]
-	_, answers := w.Survivors[ordinal]
+	_, responsive := w.Survivors[ordinal]
 	switch {
 	case !ok:
-		return w.waitSinceReported(recovering, ordinal, w.Limits.ObjectTimeout, "PodMissing", "waiting for the StatefulSet controller to create pod %d", ordinal)
-	case answers && !p.Terminating && w.Now.After(p.ReadyChangedAt.Add(w.Limits.StaleSettings)):
-		return act(recovering, ordinal, step(DeletePod, ordinal), "NotForced", "restarting member %d, which is not serving because "+
+		return w.waitWithTimeout(opRecover, ordinal, w.Limits.ObjectTimeout, "PodMissing", "waiting for the StatefulSet controller to create pod %d", ordinal)
+	case responsive && !p.Terminating && w.Now.After(p.ReadyChangedAt.Add(w.Limits.ConfigMapSyncDelay)):
+		return act(opRecover, ordinal, step(DeletePod, ordinal), "NotForced", "restarting member %d, which is not serving because "+
 			"it started with a stale configuration", ordinal)
 	}
-	return wait(recovering, ordinal, p.CreatedAt.Add(w.Limits.StartTimeout), ReasonMemberStarting, "forcing a new cluster from member %d%s", ordinal, p.because())
+	return wait(opRecover, ordinal, p.CreatedAt.Add(w.Limits.StartTimeout), ReasonMemberStarting, "forcing a new cluster from member %d%s", ordinal, p.statusSuffix())
 }
 
 // gracePeriod returns the grace period from the spec, or fallback if the spec sets none.
-func (w *World) grace(otherwise time.Duration) time.Duration {
+func (w *State) gracePeriod(fallback time.Duration) time.Duration {
 	if g := w.Spec.Repair.Grace; g > 0 {
 		return g
 	}
-	return otherwise
+	return fallback
 }

@@ -24,7 +24,7 @@ func dataFailure(p Pod, v Volume) string {
 
 // startupBlocker returns the reason why a member with intact data cannot start, or "". Such a member must not
 // be replaced: it needs time or manual intervention.
-func startObstacle(p Pod) string {
+func startupBlocker(p Pod) string {
 	switch p.ExitCode {
 	case exitFormatNewer:
 		return ReasonFormatTooNew
@@ -36,43 +36,43 @@ func startObstacle(p Pod) string {
 	return ""
 }
 
-func explain(ordinal int, reason string) string {
-	what := map[string]string{
-		ReasonVolumeLost:     "the volume of member %d is lost",
-		ReasonDataGone:       "member %d found its data directory empty although it had started before",
-		ReasonDataForeign:    "member %d found data that does not belong to it",
-		ReasonDataCorrupt:    "member %d found its data to be corrupt",
-		ReasonFormatTooNew:   "member %d found data written by a newer version; set the version back to the newer one",
-		ReasonDataLocked:     "the data directory of member %d is locked by another process",
-		ReasonMemberStarting: "member %d is starting",
-		ReasonVolumeFull:     "the volume of member %d is full; increase spec.storage.size",
-		ReasonNodeLost:       "the node of member %d is unreachable",
-		ReasonOtherClass:     "the PVC of member %d was deleted because its storage class differs from the spec",
-		ReasonVolumeDeleted:  "the PVC of member %d was deleted",
+func describeFailure(ordinal int, reason string) string {
+	format := map[string]string{
+		ReasonVolumeLost:          "the volume of member %d is lost",
+		ReasonDataGone:            "member %d found its data directory empty although it had started before",
+		ReasonDataForeign:         "member %d found data that does not belong to it",
+		ReasonDataCorrupt:         "member %d found its data to be corrupt",
+		ReasonFormatTooNew:        "member %d found data written by a newer version; set the version back to the newer one",
+		ReasonDataLocked:          "the data directory of member %d is locked by another process",
+		ReasonMemberStarting:      "member %d is starting",
+		ReasonVolumeFull:          "the volume of member %d is full; increase spec.storage.size",
+		ReasonNodeLost:            "the node of member %d is unreachable",
+		ReasonStorageClassDiffers: "the PVC of member %d was deleted because its storage class differs from the spec",
+		ReasonVolumeDeleted:       "the PVC of member %d was deleted",
 	}[reason]
-	return fmt.Sprintf(what, ordinal)
+	return fmt.Sprintf(format, ordinal)
 }
 
 // repair starts replacing a voter that has lost its data by removing it from the membership. Later reconciles
 // find an ordinal without a member, delete its PVC and add a learner (see ordinalsWithoutMember). If only a
 // pod or a node is gone, the StatefulSet controller brings the member back.
-func repair(w *World) *Decision {
+func repair(w *State) *Decision {
 	for _, m := range w.Members {
 		p, v := w.Pods[m.Ordinal], w.Volumes[m.Ordinal]
-		if m.Ordinal < 0 || m.Learner || m.Answers || p.Ready {
+		if m.Ordinal < 0 || m.Learner || m.Responsive || p.Ready {
 			continue
 		}
 		if reason := dataFailure(p, v); reason != "" {
 			return w.replaceVoter(m, reason)
 		}
-		if reason := startObstacle(p); reason != "" {
-			return wait(heal, m.Ordinal, p.ReadyChangedAt.Add(w.Limits.StartTimeout), reason, "%s", explain(m.Ordinal, reason))
+		if reason := startupBlocker(p); reason != "" {
+			return wait(opHeal, m.Ordinal, p.ReadyChangedAt.Add(w.Limits.StartTimeout), reason, "%s", describeFailure(m.Ordinal, reason))
 		}
-		if p.NodeDown && w.Spec.Repair.ReplaceLost {
+		if p.NodeDown && w.Spec.Repair.ReplaceOnLostNode {
 			return w.replaceVoter(m, ReasonNodeLost)
 		}
 		if p.Terminating && p.NodeDown {
-			return wait(heal, m.Ordinal, p.TerminatingAt.Add(w.Limits.StartTimeout), ReasonNodeLost,
+			return wait(opHeal, m.Ordinal, p.TerminatingAt.Add(w.Limits.StartTimeout), ReasonNodeLost,
 				"pod %d cannot terminate because its node is unreachable; bring the node back, or delete its Node object if it is permanently gone", m.Ordinal)
 		}
 	}
@@ -80,39 +80,39 @@ func repair(w *World) *Decision {
 }
 
 // replaceVoter removes a voter if it has been failing for long enough.
-func (w *World) replaceVoter(m Member, reason string) *Decision {
+func (w *State) replaceVoter(m Member, reason string) *Decision {
 	p, v := w.Pods[m.Ordinal], w.Volumes[m.Ordinal]
-	why := explain(m.Ordinal, reason)
+	cause := describeFailure(m.Ordinal, reason)
 	if other, ok := w.joiningLearner(); ok {
-		return w.waitSinceReported(replace, m.Ordinal, w.Limits.JoinTimeout, reason,
-			"%s; the member will be replaced after learner %d has joined", why, other.Ordinal)
+		return w.waitWithTimeout(opReplace, m.Ordinal, w.Limits.JoinTimeout, reason,
+			"%s; the member will be replaced after learner %d has joined", cause, other.Ordinal)
 	}
 	if w.Spec.Repair.Manual {
-		return w.waitSinceReported(replace, m.Ordinal, 0, reason, "%s; %s", why, byHand)
+		return w.waitWithTimeout(opReplace, m.Ordinal, 0, reason, "%s; %s", cause, manualRepairAdvice)
 	}
 	if until := p.ReadyChangedAt.Add(w.repairGrace(reason)); w.Now.Before(until) {
-		return wait(replace, m.Ordinal, until, reason, "%s; the member will be replaced if this persists", why)
+		return wait(opReplace, m.Ordinal, until, reason, "%s; the member will be replaced if this persists", cause)
 	}
 	// If the PVC does not record this member, the StatefulSet controller created it because someone deleted
 	// the old one. That was not a repair, so the minimum interval between repairs does not apply.
 	if until := v.CreatedAt.Add(w.Limits.RepairInterval); v.Member == m.ID && w.Now.Before(until) {
-		return wait(replace, m.Ordinal, until, reason, "%s; its volume was created too recently to be replaced again", why)
+		return wait(opReplace, m.Ordinal, until, reason, "%s; its volume was created too recently to be replaced again", cause)
 	}
-	return act(replace, m.Ordinal, removal(m), reason, "%s; replacing the member", why)
+	return act(opReplace, m.Ordinal, removeMemberStep(m), reason, "%s; replacing the member", cause)
 }
 
 // manualRepairAdvice tells the user what to do if spec.repair.mode is Manual.
-const byHand = "spec.repair.mode is Manual, so remove the member yourself (etcdctl member remove) and the operator will add a replacement"
+const manualRepairAdvice = "spec.repair.mode is Manual, so remove the member yourself (etcdctl member remove) and the operator will add a replacement"
 
-func (w *World) repairGrace(reason string) time.Duration {
+func (w *State) repairGrace(reason string) time.Duration {
 	if reason == ReasonNodeLost {
-		return w.grace(w.Limits.LostGrace)
+		return w.gracePeriod(w.Limits.LostGrace)
 	}
-	return w.grace(w.Limits.RepairGrace)
+	return w.gracePeriod(w.Limits.RepairGrace)
 }
 
 // joiningLearner returns the learner that is joining, if there is one.
-func (w *World) joiningLearner() (Member, bool) {
+func (w *State) joiningLearner() (Member, bool) {
 	for _, m := range w.Members {
 		if m.Learner {
 			return m, true

@@ -35,109 +35,109 @@ const seedOrdinal = 0
 
 // runsRestoredData reports whether the first member is starting from restored data or serving it. The cluster
 // has no other member at that point.
-func (w *World) runsRestored() bool {
+func (w *State) runsRestoredData() bool {
 	return w.Restore != nil && (w.Restore.Phase == RestoreStarting || w.Restore.Phase == RestoreServing)
 }
 
 // unusableForRollback reports whether a restore in progress may discard the data of an ordinal. That is the
 // case if no member can start from the data, so that it would be useless for rolling back the restore.
-func (w *World) brokenForRestore(ordinal int) bool {
-	why := dataFailure(w.Pods[ordinal], w.Volumes[ordinal])
-	return w.Restore != nil && why != "" && why != ReasonDataForeign
+func (w *State) unusableForRollback(ordinal int) bool {
+	cause := dataFailure(w.Pods[ordinal], w.Volumes[ordinal])
+	return w.Restore != nil && cause != "" && cause != ReasonDataForeign
 }
 
 // restoring performs the cluster controller's part of a restore: it stops all members and then starts the
 // first one alone. Nothing else is changed until the old data is deleted. The other members' volumes are kept
 // in case the restore is rolled back. After the restore they are volumes without a member, as after a quorum
 // recovery.
-func restoring(w *World) *Decision {
+func restoring(w *State) *Decision {
 	r := w.Restore
 	if r == nil {
 		return w.awaitBootstrapRestore()
 	}
 	if r.Orphaned {
-		return w.waitSinceReported(restore, seedOrdinal, 0, "RestoreAbandoned",
+		return w.waitWithTimeout(opRestore, seedOrdinal, 0, "RestoreAbandoned",
 			"the volume of member %d is only partially restored because restore %s was deleted while the cluster did not exist; create "+
 				"a MetaStoreRestore with mode InPlace, or check the directories on the volume and remove the annotation %s from its PVC",
 			seedOrdinal, r.Name, AnnotationRestore)
 	}
 	if w.Recovery != nil {
-		return act(restore, w.Recovery.Ordinal, step(EndRecovery, w.Recovery.Ordinal), "RestoreBegun",
+		return act(opRestore, w.Recovery.Ordinal, step(EndRecovery, w.Recovery.Ordinal), "RestoreBegun",
 			"restore %s replaces the data; canceling the quorum recovery from member %d", r.Name, w.Recovery.Ordinal)
 	}
 	switch r.Phase {
 	case RestoreStopping:
-		if d := w.stopAllPods(restore, "Restore"+string(r.Phase), "before restoring the volume"); d != nil {
+		if d := w.stopAllPods(opRestore, "Restore"+string(r.Phase), "before restoring the volume"); d != nil {
 			return d
 		}
-		return act(restore, seedOrdinal, step(MarkStopped, seedOrdinal), "PodsGone", "all pods have stopped; restore %s can write the volume of member %d", r.Name, seedOrdinal)
+		return act(opRestore, seedOrdinal, step(MarkStopped, seedOrdinal), "PodsGone", "all pods have stopped; restore %s can write the volume of member %d", r.Name, seedOrdinal)
 	case RestoreStopped:
-		return w.waitSinceReported(restore, seedOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore, "waiting for restore %s to write the volume of member %d", r.Name, seedOrdinal)
+		return w.waitWithTimeout(opRestore, seedOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore, "waiting for restore %s to write the volume of member %d", r.Name, seedOrdinal)
 	case RestoreServing:
 		if _, ok := w.member(seedOrdinal); ok && w.Volumes[seedOrdinal].Member == 0 {
 			break // an older operator set this phase without recording the member
 		}
-		return w.waitSinceReported(restore, seedOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore, "the restored member %d is serving; waiting for "+
+		return w.waitWithTimeout(opRestore, seedOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore, "the restored member %d is serving; waiting for "+
 			"restore %s to delete the old data", seedOrdinal, r.Name)
 	}
-	if !w.ListKnown {
+	if !w.MembershipKnown {
 		return nil // it starts like any first member, and awaitRestored reports the wait
 	}
-	if m, ok := w.member(seedOrdinal); !ok || !m.Answers || len(w.Members) > 1 {
-		return w.waitSinceReported(restore, seedOrdinal, w.Limits.StartTimeout, ReasonMemberStarting, "the restored member %d is not serving yet, but "+
+	if m, ok := w.member(seedOrdinal); !ok || !m.Responsive || len(w.Members) > 1 {
+		return w.waitWithTimeout(opRestore, seedOrdinal, w.Limits.StartTimeout, ReasonMemberStarting, "the restored member %d is not serving yet, but "+
 			"other members are responding", seedOrdinal)
 	}
 	if w.Revision <= r.RevisionBefore {
-		return w.waitSinceReported(restore, seedOrdinal, w.Limits.StartTimeout, "RevisionBehind", "the restored member %d is at revision %d, but "+
+		return w.waitWithTimeout(opRestore, seedOrdinal, w.Limits.StartTimeout, "RevisionBehind", "the restored member %d is at revision %d, but "+
 			"must be above revision %d", seedOrdinal, w.Revision, r.RevisionBefore)
 	}
 	s := step(MarkServing, seedOrdinal)
 	if m, ok := w.member(seedOrdinal); ok {
 		s.Member, s.PeerTLS = m.ID, m.PeerTLS
 	}
-	return act(restore, seedOrdinal, s, "RestoredServes", "the restored member %d is serving at revision %d", seedOrdinal, w.Revision)
+	return act(opRestore, seedOrdinal, s, "RestoredServes", "the restored member %d is serving at revision %d", seedOrdinal, w.Revision)
 }
 
 // awaitBootstrapRestore keeps a new cluster from starting until the restore in spec.bootstrap has begun to
 // write its volume.
-func (w *World) awaitBootstrapRestore() *Decision {
+func (w *State) awaitBootstrapRestore() *Decision {
 	switch {
 	case w.Spec.BootstrapRestore == "":
 		return nil
 	case w.HasOldData && w.Restored:
-		return w.waitSinceReported(bootstrap, seedOrdinal, 0, "ClusterHasData",
+		return w.waitWithTimeout(opBootstrap, seedOrdinal, 0, "ClusterHasData",
 			"cannot bootstrap from restore %s because the volumes hold the data of an earlier restore; to keep that data, delete the "+
 				"MetaStoreRestore and do not recreate it until the cluster is ready; to discard it, delete the PVCs and recreate the restore",
 			w.Spec.BootstrapRestore)
 	case w.HasOldData:
-		return w.waitSinceReported(bootstrap, seedOrdinal, 0, "ClusterHasData",
+		return w.waitWithTimeout(opBootstrap, seedOrdinal, 0, "ClusterHasData",
 			"cannot bootstrap from restore %s because volumes of a previous cluster with the same name exist; if they are not needed, "+
 				"delete their PVCs and recreate the restore; otherwise create the cluster without spec.bootstrap and restore with mode InPlace", w.Spec.BootstrapRestore)
 	case w.Bootstrapped:
 		return nil
 	}
-	if w.RestoreFailed != "" {
-		return w.waitSinceReported(bootstrap, seedOrdinal, 0, "RestoreFailed", "restore %s failed: %s; delete it and create another "+
-			"with the same name, or recreate this cluster", w.Spec.BootstrapRestore, w.RestoreFailed)
+	if w.RestoreFailure != "" {
+		return w.waitWithTimeout(opBootstrap, seedOrdinal, 0, "RestoreFailed", "restore %s failed: %s; delete it and create another "+
+			"with the same name, or recreate this cluster", w.Spec.BootstrapRestore, w.RestoreFailure)
 	}
-	return w.waitSinceReported(bootstrap, seedOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore,
+	return w.waitWithTimeout(opBootstrap, seedOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore,
 		"waiting for MetaStoreRestore %s to write the volume of member %d", w.Spec.BootstrapRestore, seedOrdinal)
 }
 
 // awaitRestored waits for the first member of a restored cluster. The restore controller enforces the
 // timeout, and rolls back to the old data when it expires.
-func (w *World) awaitRestored() *Decision {
+func (w *State) awaitRestored() *Decision {
 	p, ok := w.Pods[seedOrdinal]
 	if !ok {
-		return w.waitSinceReported(restore, seedOrdinal, w.Limits.ObjectTimeout, "PodMissing", "waiting for the StatefulSet controller to create pod %d", seedOrdinal)
+		return w.waitWithTimeout(opRestore, seedOrdinal, w.Limits.ObjectTimeout, "PodMissing", "waiting for the StatefulSet controller to create pod %d", seedOrdinal)
 	}
-	if why := dataFailure(p, w.Volumes[seedOrdinal]); why != "" {
-		return wait(restore, seedOrdinal, p.CreatedAt.Add(w.Limits.StartTimeout), why, "%s", explain(seedOrdinal, why))
+	if cause := dataFailure(p, w.Volumes[seedOrdinal]); cause != "" {
+		return wait(opRestore, seedOrdinal, p.CreatedAt.Add(w.Limits.StartTimeout), cause, "%s", describeFailure(seedOrdinal, cause))
 	}
-	return wait(restore, seedOrdinal, p.CreatedAt.Add(w.Limits.StartTimeout), ReasonMemberStarting, "the restored member %d is starting%s", seedOrdinal, p.because())
+	return wait(opRestore, seedOrdinal, p.CreatedAt.Add(w.Limits.StartTimeout), ReasonMemberStarting, "the restored member %d is starting%s", seedOrdinal, p.statusSuffix())
 }
 
-const restore = v1alpha1.OperationRestore
+const opRestore = v1alpha1.OperationRestore
 
 // AnnotationRestore is the annotation on the first member's PVC that records a restore in progress.
 const AnnotationRestore = "metastore.io/restore"

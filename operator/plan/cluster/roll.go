@@ -11,8 +11,8 @@ import (
 // the leader last, after transferring its leadership. Broken pods are replaced out of order; see brokenPods.
 //
 // With the OnDelete strategy, the stage only takes the pre-update backup, and the user restarts the pods.
-func rollingUpdate(w *World) *Decision {
-	stale := w.rollOrder()
+func rollingUpdate(w *State) *Decision {
+	stale := w.restartOrder()
 	if len(stale) == 0 {
 		return nil
 	}
@@ -30,41 +30,41 @@ func rollingUpdate(w *World) *Decision {
 		return d
 	}
 	if m.Leader {
-		if d := w.handOver(rolling, m); d != nil {
+		if d := w.transferLeadership(opRoll, m); d != nil {
 			return d
 		}
 	}
-	return act(rolling, m.Ordinal, w.deletePod(m.Ordinal), "SpecChanged", "restarting pod %d, which %s (%d remaining)", m.Ordinal, w.whyRestart(m.Ordinal), len(stale))
+	return act(opRoll, m.Ordinal, w.deletePod(m.Ordinal), "SpecChanged", "restarting pod %d, which %s (%d remaining)", m.Ordinal, w.restartReason(m.Ordinal), len(stale))
 }
 
 // restartReason returns a phrase that explains why a pod is restarted, for use in a message.
-func (w *World) whyRestart(ordinal int) string {
-	if why := w.Pods[ordinal].NeedsRestart; why != "" {
-		return "needs a restart " + string(why)
+func (w *State) restartReason(ordinal int) string {
+	if cause := w.Pods[ordinal].NeedsRestart; cause != "" {
+		return "needs a restart " + string(cause)
 	}
 	return "has an outdated revision"
 }
 
 // restartOrder returns the members whose pods need a restart, in the order to restart them.
-func (w *World) rollOrder() []Member {
+func (w *State) restartOrder() []Member {
 	var out []Member
 	for _, m := range w.Members {
-		if p, ok := w.Pods[m.Ordinal]; ok && w.outdated(p) && !p.Terminating && !w.mustStay(m.Ordinal) {
+		if p, ok := w.Pods[m.Ordinal]; ok && w.outdated(p) && !p.Terminating && !w.protectsLastCopy(m.Ordinal) {
 			out = append(out, m)
 		}
 	}
 	slices.SortFunc(out, func(a, b Member) int {
-		return cmp.Or(cmp.Compare(w.turn(a), w.turn(b)), cmp.Compare(b.Ordinal, a.Ordinal))
+		return cmp.Or(cmp.Compare(w.restartRank(a), w.restartRank(b)), cmp.Compare(b.Ordinal, a.Ordinal))
 	})
 	return out
 }
 
 // restartRank orders the restarts: 0 for unhealthy members, 1 for followers, 2 for the leader.
-func (w *World) turn(m Member) int {
+func (w *State) restartRank(m Member) int {
 	switch {
 	case m.Leader:
 		return 2
-	case w.unhealthy(m) != "":
+	case w.unhealthyReason(m) != "":
 		return 0
 	}
 	return 1
@@ -73,7 +73,7 @@ func (w *World) turn(m Member) int {
 // awaitRejoin waits for the members that have been or are being restarted: the next member is stopped only
 // after the previous one is ready and caught up. It does not wait for a pod that is stuck terminating on an
 // unreachable node. awaitQuorumWithout decides whether the rollout can continue without that member.
-func (w *World) awaitRejoin() *Decision {
+func (w *State) awaitRejoin() *Decision {
 	for _, m := range w.Members {
 		if m.Learner || m.Ordinal < 0 || m.Ordinal >= w.StatefulSet.Replicas {
 			continue
@@ -81,19 +81,19 @@ func (w *World) awaitRejoin() *Decision {
 		p, ok := w.Pods[m.Ordinal]
 		switch {
 		case !ok:
-			return w.waitSinceReported(rolling, m.Ordinal, w.Limits.ObjectTimeout, "PodMissing",
+			return w.waitWithTimeout(opRoll, m.Ordinal, w.Limits.ObjectTimeout, "PodMissing",
 				"waiting for the StatefulSet controller to recreate pod %d", m.Ordinal)
-		case p.Terminating && p.Kept:
-			return wait(rolling, m.Ordinal, p.TerminatingAt.Add(w.Limits.GrowUnusedTimeout), "VolumeGrows",
-				"member %d %s", m.Ordinal, w.unhealthy(m))
+		case p.Terminating && p.Held:
+			return wait(opRoll, m.Ordinal, p.TerminatingAt.Add(w.Limits.OfflineExpansionTimeout), "VolumeGrows",
+				"member %d %s", m.Ordinal, w.unhealthyReason(m))
 		case p.Terminating && !p.NodeDown:
-			return wait(rolling, m.Ordinal, p.TerminatingAt.Add(w.Limits.ObjectTimeout), "PodTerminating",
+			return wait(opRoll, m.Ordinal, p.TerminatingAt.Add(w.Limits.ObjectTimeout), "PodTerminating",
 				"waiting for pod %d to terminate", m.Ordinal)
-		case !p.Terminating && !w.outdated(p) && w.unhealthy(m) != "":
-			return wait(rolling, m.Ordinal, p.CreatedAt.Add(w.Limits.StartTimeout), ReasonMemberStarting,
-				"member %d has the new revision but %s; waiting before restarting the next member", m.Ordinal, w.unhealthy(m))
+		case !p.Terminating && !w.outdated(p) && w.unhealthyReason(m) != "":
+			return wait(opRoll, m.Ordinal, p.CreatedAt.Add(w.Limits.StartTimeout), ReasonMemberStarting,
+				"member %d has the new revision but %s; waiting before restarting the next member", m.Ordinal, w.unhealthyReason(m))
 		case !p.Terminating && !w.outdated(p) && w.Now.Before(p.ReadyChangedAt.Add(w.Spec.MinReady)):
-			return wait(rolling, m.Ordinal, p.ReadyChangedAt.Add(w.Spec.MinReady), "MinReadySeconds",
+			return wait(opRoll, m.Ordinal, p.ReadyChangedAt.Add(w.Spec.MinReady), "MinReadySeconds",
 				"member %d has the new revision and must be ready for %s before the next member is restarted", m.Ordinal, w.Spec.MinReady)
 		}
 	}
@@ -102,27 +102,27 @@ func (w *World) awaitRejoin() *Decision {
 
 // awaitQuorumWithout waits until the other voters form a quorum without m. That is impossible with one or two
 // voters, so in that case it waits until all others are healthy.
-func (w *World) awaitQuorumWithout(m Member) *Decision {
+func (w *State) awaitQuorumWithout(m Member) *Decision {
 	if m.Learner {
 		return nil
 	}
-	all, healthy := w.voters(m.Ordinal)
+	all, healthy := w.countVoters(m.Ordinal)
 	if healthy >= majority(all) || all <= 2 && healthy == all-1 {
 		return nil
 	}
-	return w.waitSinceReported(rolling, m.Ordinal, w.Limits.StartTimeout, "NoMargin",
-		"pod %d %s, but cannot be restarted while only %d other voters of %d are healthy", m.Ordinal, w.whyRestart(m.Ordinal), healthy, all)
+	return w.waitWithTimeout(opRoll, m.Ordinal, w.Limits.StartTimeout, "NoMargin",
+		"pod %d %s, but cannot be restarted while only %d other voters of %d are healthy", m.Ordinal, w.restartReason(m.Ordinal), healthy, all)
 }
 
 // transferLeadership transfers leadership to a healthy voter. It prefers voters with an up-to-date pod, and
 // among those the one with the least lag. It returns nil if there is no healthy voter.
-func (w *World) handOver(op v1alpha1.OperationType, leader Member) *Decision {
+func (w *State) transferLeadership(op v1alpha1.OperationType, leader Member) *Decision {
 	var best *Member
 	for _, m := range w.Members {
-		if m.ID == leader.ID || m.Learner || w.unhealthy(m) != "" {
+		if m.ID == leader.ID || m.Learner || w.unhealthyReason(m) != "" {
 			continue
 		}
-		if best == nil || w.compareHeirs(m, *best) < 0 {
+		if best == nil || w.compareTransferees(m, *best) < 0 {
 			best = &m
 		}
 	}
@@ -135,9 +135,9 @@ func (w *World) handOver(op v1alpha1.OperationType, leader Member) *Decision {
 }
 
 // compareTransferees orders the candidates for a leadership transfer, best first.
-func (w *World) compareHeirs(a, b Member) int {
+func (w *State) compareTransferees(a, b Member) int {
 	return cmp.Or(
-		cmp.Compare(rank(w.outdated(w.Pods[a.Ordinal])), rank(w.outdated(w.Pods[b.Ordinal]))),
+		cmp.Compare(boolToInt(w.outdated(w.Pods[a.Ordinal])), boolToInt(w.outdated(w.Pods[b.Ordinal]))),
 		cmp.Compare(a.Lag, b.Lag),
 		cmp.Compare(a.Ordinal, b.Ordinal),
 	)

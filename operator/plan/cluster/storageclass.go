@@ -3,11 +3,11 @@ package cluster
 // storageClassChange migrates members to the storage class in the spec, one at a time and the leader last.
 // The volume claim template already has the new class when this stage runs. The stage only deletes the PVC;
 // deletedPVCs does the rest.
-func storageClassChange(w *World, blocked *[]Blocked) *verdict {
+func storageClassChange(w *State, blocked *[]Blocked) *stageResult {
 	var next *Member
 	for i := range w.Members {
 		m := &w.Members[i]
-		if v, ok := w.Volumes[m.Ordinal]; !ok || !v.OtherClass || v.Terminating || m.Learner {
+		if v, ok := w.Volumes[m.Ordinal]; !ok || !v.StorageClassDiffers || v.Terminating || m.Learner {
 			continue
 		}
 		if next == nil || next.Leader && !m.Leader || next.Leader == m.Leader && m.Ordinal > next.Ordinal {
@@ -17,34 +17,34 @@ func storageClassChange(w *World, blocked *[]Blocked) *verdict {
 	switch {
 	case next == nil:
 		return nil
-	case w.ClassMissing != "":
-		*blocked = append(*blocked, Blocked{Reason: ReasonClassMissing, Message: w.ClassMissing})
+	case w.StorageClassError != "":
+		*blocked = append(*blocked, Blocked{Reason: ReasonStorageClassMissing, Message: w.StorageClassError})
 		return nil
 	}
 	if d := w.awaitHealthy(*next, -1); d != nil {
-		return &verdict{Decision: *d}
+		return &stageResult{Decision: *d}
 	}
-	return &verdict{Decision: *act(replace, next.Ordinal, step(DeleteVolume, next.Ordinal), ReasonOtherClass,
+	return &stageResult{Decision: *act(opReplace, next.Ordinal, step(DeleteVolume, next.Ordinal), ReasonStorageClassDiffers,
 		"replacing member %d because the storage class of its volume differs from the spec", next.Ordinal)}
 }
 
 // unboundPVCs deletes PVCs that have the wrong storage class and were never bound. They hold no data, and
 // their pods would stay Pending forever.
-func unboundClaims(w *World) *Decision {
-	if w.StatefulSet.ClaimsDiffer { // new PVCs would get the wrong class too
+func unboundPVCs(w *State) *Decision {
+	if w.StatefulSet.ClaimTemplateDiffers { // new PVCs would get the wrong class too
 		return nil
 	}
-	for _, ordinal := range sorted(w.Volumes) {
+	for _, ordinal := range sortedOrdinals(w.Volumes) {
 		v := w.Volumes[ordinal]
 		p, hasPod := w.Pods[ordinal]
 		switch {
 		case !v.Unbound || v.Member != 0:
 			continue
-		case v.OtherClass && !v.Terminating:
-			return act(setup, ordinal, step(DeleteVolume, ordinal), ReasonOtherClass,
+		case v.StorageClassDiffers && !v.Terminating:
+			return act(opSetup, ordinal, step(DeleteVolume, ordinal), ReasonStorageClassDiffers,
 				"recreating the unbound PVC of ordinal %d because its storage class differs from the spec", ordinal)
 		case v.Terminating && hasPod && !p.Terminating && !p.Running:
-			return act(setup, ordinal, step(DeletePod, ordinal), "VolumeGivenUp", "deleting pod %d, which is waiting for a PVC that was deleted", ordinal)
+			return act(opSetup, ordinal, step(DeletePod, ordinal), "VolumeGivenUp", "deleting pod %d, which is waiting for a PVC that was deleted", ordinal)
 		}
 	}
 	return nil

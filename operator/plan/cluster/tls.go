@@ -10,12 +10,12 @@ import (
 // TLS is the desired TLS configuration and the availability of certificates.
 type TLS struct {
 	// Desired holds the TLS modes from the spec.
-	Wanted v1alpha1.TLSModes
+	Desired v1alpha1.TLSModes
 	// ClientCertReady and PeerCertReady are true if pods can mount the certificates for that port.
-	Client, Peer bool
+	ClientCertReady, PeerCertReady bool
 	// Problem explains why certificates are missing or cannot be renewed, and how to fix it. It is empty if
 	// nothing is wrong.
-	Trouble string
+	Problem string
 	// IssuingUntil is the deadline for cert-manager to issue a certificate. It is set only if Problem is
 	// about that pending certificate.
 	IssuingUntil time.Time
@@ -29,12 +29,12 @@ type TLS struct {
 //
 // Invariant: in any mix of old and new pods, each pod accepts connections at its member's peer URL, and every
 // other pod can dial that URL.
-func NextTLSModes(w *World) v1alpha1.TLSModes {
-	from := w.modes()
+func NextTLSModes(w *State) v1alpha1.TLSModes {
+	from := w.currentTLSModes()
 	return v1alpha1.TLSModes{
-		Client: nextMode(from.Client, w.TLS.Wanted.Client, w.TLS.Client, w.noneHas(clientMode, w.TLS.Wanted.Client)),
-		Peer: nextMode(from.Peer, w.TLS.Wanted.Peer, w.TLS.Peer,
-			w.noneHas(peerMode, w.TLS.Wanted.Peer) && w.urlsHave(w.TLS.Wanted.Peer)),
+		Client: nextMode(from.Client, w.TLS.Desired.Client, w.TLS.ClientCertReady, w.noPodInOppositeMode(clientMode, w.TLS.Desired.Client)),
+		Peer: nextMode(from.Peer, w.TLS.Desired.Peer, w.TLS.PeerCertReady,
+			w.noPodInOppositeMode(peerMode, w.TLS.Desired.Peer) && w.peerURLsMatch(w.TLS.Desired.Peer)),
 	}
 }
 
@@ -52,17 +52,17 @@ func orDisabled(m v1alpha1.TLSMode) v1alpha1.TLSMode {
 // nextMode returns the next mode on the way from the current mode to the desired one: Permissive as soon as
 // certificates are available, and the desired mode once oldModeUnused indicates that no pod or peer URL needs
 // the old mode.
-func nextMode(from, wanted v1alpha1.TLSMode, certificates, left bool) v1alpha1.TLSMode {
-	from, wanted = orDisabled(from), orDisabled(wanted)
+func nextMode(from, desired v1alpha1.TLSMode, certsReady, oldModeUnused bool) v1alpha1.TLSMode {
+	from, desired = orDisabled(from), orDisabled(desired)
 	switch {
-	case from == wanted:
+	case from == desired:
 		return from
-	case wanted != v1alpha1.TLSDisabled && !certificates:
+	case desired != v1alpha1.TLSDisabled && !certsReady:
 		return from
 	case from != v1alpha1.TLSPermissive:
 		return v1alpha1.TLSPermissive
-	case left:
-		return wanted
+	case oldModeUnused:
+		return desired
 	}
 	return from
 }
@@ -70,17 +70,17 @@ func nextMode(from, wanted v1alpha1.TLSMode, certificates, left bool) v1alpha1.T
 // currentTLSModes returns the modes that the next transition starts from. A cluster that was never
 // bootstrapped starts with the desired modes. A recreated StatefulSet starts as Permissive if the existing
 // pods, or the peer URLs stored on the volumes, may require that.
-func (w *World) modes() v1alpha1.TLSModes {
+func (w *State) currentTLSModes() v1alpha1.TLSModes {
 	if w.StatefulSet != nil {
 		return w.StatefulSet.Modes
 	}
 	if !w.Bootstrapped {
-		return w.TLS.Wanted
+		return w.TLS.Desired
 	}
 	if len(w.Pods) == 0 {
-		return v1alpha1.TLSModes{Client: w.TLS.Wanted.Client, Peer: permissiveIfTLS(w.TLS.Wanted.Peer)}
+		return v1alpha1.TLSModes{Client: w.TLS.Desired.Client, Peer: permissiveIfTLS(w.TLS.Desired.Peer)}
 	}
-	out := w.Pods[sorted(w.Pods)[0]].Modes
+	out := w.Pods[sortedOrdinals(w.Pods)[0]].Modes
 	for _, p := range w.Pods {
 		if orDisabled(p.Modes.Client) != orDisabled(out.Client) {
 			out.Client = v1alpha1.TLSPermissive
@@ -94,13 +94,13 @@ func (w *World) modes() v1alpha1.TLSModes {
 
 // volumesNeedTLS refuses to start members without TLS while their stored peer URLs use https. They could not
 // reach each other, and peer URLs cannot be changed without quorum.
-func (w *World) volumesNeedTLS() *Decision {
-	if len(w.Pods) > 0 || orDisabled(w.TLS.Wanted.Peer) != v1alpha1.TLSDisabled {
+func (w *State) volumesNeedTLS() *Decision {
+	if len(w.Pods) > 0 || orDisabled(w.TLS.Desired.Peer) != v1alpha1.TLSDisabled {
 		return nil
 	}
-	for _, ordinal := range sorted(w.Volumes) {
+	for _, ordinal := range sortedOrdinals(w.Volumes) {
 		if v := w.Volumes[ordinal]; v.Member != 0 && v.PeerTLS && !v.Terminating {
-			return w.waitSinceReported(setup, -1, 0, ReasonPeerTLSNeeded,
+			return w.waitWithTimeout(opSetup, -1, 0, ReasonPeerTLSNeeded,
 				"members on the existing volumes, such as member %d, use peer TLS; set spec.tls.peer to mode Permissive with a source, "+
 					"and disable TLS once they are serving", ordinal)
 		}
@@ -118,13 +118,13 @@ func permissiveIfTLS(m v1alpha1.TLSMode) v1alpha1.TLSMode {
 
 // noPodInOppositeMode reports whether no pod runs in the mode opposite to the desired one. The opposite of
 // Required and Permissive is Disabled, and the opposite of Disabled is Required.
-func (w *World) noneHas(of func(v1alpha1.TLSModes) v1alpha1.TLSMode, wanted v1alpha1.TLSMode) bool {
+func (w *State) noPodInOppositeMode(modeOf func(v1alpha1.TLSModes) v1alpha1.TLSMode, desired v1alpha1.TLSMode) bool {
 	other := v1alpha1.TLSDisabled
-	if orDisabled(wanted) == v1alpha1.TLSDisabled {
+	if orDisabled(desired) == v1alpha1.TLSDisabled {
 		other = v1alpha1.TLSRequired
 	}
 	for _, p := range w.Pods {
-		if of(p.Modes) == other {
+		if modeOf(p.Modes) == other {
 			return false
 		}
 	}
@@ -132,12 +132,12 @@ func (w *World) noneHas(of func(v1alpha1.TLSModes) v1alpha1.TLSMode, wanted v1al
 }
 
 // peerURLsMatch reports whether every member's peer URL already has the scheme of the desired mode.
-func (w *World) urlsHave(wanted v1alpha1.TLSMode) bool {
-	if !w.ListKnown {
+func (w *State) peerURLsMatch(desired v1alpha1.TLSMode) bool {
+	if !w.MembershipKnown {
 		return false
 	}
 	for _, m := range w.Members {
-		if m.Ordinal >= 0 && m.PeerTLS != (orDisabled(wanted) != v1alpha1.TLSDisabled) {
+		if m.Ordinal >= 0 && m.PeerTLS != (orDisabled(desired) != v1alpha1.TLSDisabled) {
 			return false
 		}
 	}
@@ -146,51 +146,51 @@ func (w *World) urlsHave(wanted v1alpha1.TLSMode) bool {
 
 // wantPeerTLS reports whether peer URLs should use https now. While the StatefulSet is Permissive, the URLs
 // switch to the desired scheme once every pod can accept and dial it.
-func wantPeerTLS(w *World) bool {
-	mode := peerMode(w.modes())
+func wantPeerTLS(w *State) bool {
+	mode := peerMode(w.currentTLSModes())
 	if mode != v1alpha1.TLSPermissive {
 		return mode == v1alpha1.TLSRequired
 	}
-	wanted := orDisabled(w.TLS.Wanted.Peer) != v1alpha1.TLSDisabled
-	if w.noneHas(peerMode, w.TLS.Wanted.Peer) {
-		return wanted
+	desired := orDisabled(w.TLS.Desired.Peer) != v1alpha1.TLSDisabled
+	if w.noPodInOppositeMode(peerMode, w.TLS.Desired.Peer) {
+		return desired
 	}
-	return !wanted
+	return !desired
 }
 
 // Reasons of the two steps that change a peer URL: updating the URL, and recording it on the member's PVC.
 const (
-	urlDiffers = "PeerURLDiffers"
-	urlChanged = "PeerURLChanged"
+	reasonPeerURLDiffers = "PeerURLDiffers"
+	reasonPeerURLChanged = "PeerURLChanged"
 )
 
 // peerURLs changes the scheme of the members' peer URLs one at a time. Each change waits until the previous
 // member has shown that it still has a leader, so that broken certificates isolate only one member instead of
 // all.
-func peerURLs(w *World) *Decision {
+func peerURLs(w *State) *Decision {
 	tls := wantPeerTLS(w)
-	next, lost := w.urlsToChange(tls)
+	next, leaderless := w.urlsToChange(tls)
 	switch {
 	case next == nil:
 		return nil
-	case lost != nil:
-		return w.waitSinceReported(rolling, lost.Ordinal, w.Limits.StartTimeout, "PeerURLRefused",
-			"member %d has had no leader since its peer URL was changed; check its log for TLS handshake errors; the other members keep their URLs", lost.Ordinal)
+	case leaderless != nil:
+		return w.waitWithTimeout(opRoll, leaderless.Ordinal, w.Limits.StartTimeout, "PeerURLRefused",
+			"member %d has had no leader since its peer URL was changed; check its log for TLS handshake errors; the other members keep their URLs", leaderless.Ordinal)
 	}
-	if last := w.Operation; last.Type == rolling && (last.Reason == urlDiffers || last.Reason == urlChanged) && w.Now.Before(last.StartedAt.Add(w.Limits.PeerURLPause)) {
-		return wait(rolling, last.Ordinal, last.StartedAt.Add(w.Limits.PeerURLPause), last.Reason, "verifying the new peer URL of member %d", last.Ordinal)
+	if last := w.Operation; last.Type == opRoll && (last.Reason == reasonPeerURLDiffers || last.Reason == reasonPeerURLChanged) && w.Now.Before(last.StartedAt.Add(w.Limits.PeerURLPause)) {
+		return wait(opRoll, last.Ordinal, last.StartedAt.Add(w.Limits.PeerURLPause), last.Reason, "verifying the new peer URL of member %d", last.Ordinal)
 	}
 	s := step(UpdatePeerURL, next.Ordinal)
 	s.Member, s.PeerTLS = next.ID, tls
 	scheme := map[bool]string{true: "https", false: "http"}[tls]
-	return act(rolling, next.Ordinal, s, urlDiffers, "all members accept %s peer connections; updating the peer URL of member %d", scheme, next.Ordinal)
+	return act(opRoll, next.Ordinal, s, reasonPeerURLDiffers, "all members accept %s peer connections; updating the peer URL of member %d", scheme, next.Ordinal)
 }
 
 // mismatchedPeerURLs corrects peer URLs that do not point to their member's pod, because they were edited
 // manually or the volumes were moved to another namespace. It runs before any member is added, because a new
 // member could not reach the others.
-func otherURLs(w *World) *Decision {
-	if !slices.ContainsFunc(w.Members, func(m Member) bool { return m.OtherURL }) {
+func mismatchedPeerURLs(w *State) *Decision {
+	if !slices.ContainsFunc(w.Members, func(m Member) bool { return m.PeerURLMismatch }) {
 		return nil
 	}
 	return peerURLs(w)
@@ -198,39 +198,39 @@ func otherURLs(w *World) *Decision {
 
 // urlsToChange returns the next member whose peer URL must change, and a member that has had no leader since
 // its URL was changed. Either may be nil.
-func (w *World) urlsToChange(tls bool) (next, lost *Member) {
+func (w *State) urlsToChange(tls bool) (next, leaderless *Member) {
 	for _, m := range w.Members {
 		switch {
 		case m.Ordinal < 0 || m.Learner && !m.Started:
 		case m.PeerTLS == tls && m.Leaderless:
-			lost = &m
-		case (m.PeerTLS != tls || m.OtherURL) && (next == nil || m.Ordinal < next.Ordinal):
+			leaderless = &m
+		case (m.PeerTLS != tls || m.PeerURLMismatch) && (next == nil || m.Ordinal < next.Ordinal):
 			next = &m
 		}
 	}
-	return next, lost
+	return next, leaderless
 }
 
 // certificateProblems reports problems with the certificates. Later stages continue with the existing
 // certificates.
-func certificateProblems(w *World, blocked *[]Blocked) *verdict {
-	if w.TLS.Trouble != "" {
-		*blocked = append(*blocked, Blocked{Reason: ReasonCertificates, Message: w.TLS.Trouble, ExpectedUntil: w.TLS.IssuingUntil})
+func certificateProblems(w *State, blocked *[]Blocked) *stageResult {
+	if w.TLS.Problem != "" {
+		*blocked = append(*blocked, Blocked{Reason: ReasonCertificatesMissing, Message: w.TLS.Problem, ExpectedUntil: w.TLS.IssuingUntil})
 	}
 	return nil
 }
 
 // awaitCertificates prevents a new cluster from starting until the certificates for its TLS modes exist.
-func (w *World) awaitCertificates() *Decision {
-	needs := orDisabled(w.TLS.Wanted.Client) != v1alpha1.TLSDisabled && !w.TLS.Client ||
-		orDisabled(w.TLS.Wanted.Peer) != v1alpha1.TLSDisabled && !w.TLS.Peer
+func (w *State) awaitCertificates() *Decision {
+	missing := orDisabled(w.TLS.Desired.Client) != v1alpha1.TLSDisabled && !w.TLS.ClientCertReady ||
+		orDisabled(w.TLS.Desired.Peer) != v1alpha1.TLSDisabled && !w.TLS.PeerCertReady
 	switch {
-	case !needs:
+	case !missing:
 		return nil
 	case !w.TLS.IssuingUntil.IsZero():
-		return wait(setup, -1, w.TLS.IssuingUntil, ReasonCertificates, "%s", w.TLS.Trouble)
-	case w.TLS.Trouble != "":
-		return w.waitSinceReported(setup, -1, 0, ReasonCertificates, "%s", w.TLS.Trouble)
+		return wait(opSetup, -1, w.TLS.IssuingUntil, ReasonCertificatesMissing, "%s", w.TLS.Problem)
+	case w.TLS.Problem != "":
+		return w.waitWithTimeout(opSetup, -1, 0, ReasonCertificatesMissing, "%s", w.TLS.Problem)
 	}
-	return w.waitSinceReported(setup, -1, w.Limits.ObjectTimeout, ReasonCertificates, "waiting for the certificates")
+	return w.waitWithTimeout(opSetup, -1, w.Limits.ObjectTimeout, ReasonCertificatesMissing, "waiting for the certificates")
 }

@@ -13,38 +13,38 @@ var tlsModes = []v1alpha1.TLSMode{v1alpha1.TLSDisabled, v1alpha1.TLSPermissive, 
 // tlsSimulator is a three-member cluster that executes the planner's steps and has no faults. A template's
 // revision is derived from its TLS modes, so returning to earlier modes makes their revision current again,
 // as with a real StatefulSet.
-type livingWorld struct{ World }
+type tlsSimulator struct{ State }
 
-func newLivingWorld(modes v1alpha1.TLSModes) *livingWorld {
-	w := &livingWorld{World{
-		Now: epoch, Limits: DefaultLimits(), Bootstrapped: true, ListKnown: true,
-		Spec: Spec{Replicas: 3}, Pods: map[int]Pod{}, Volumes: map[int]Volume{}, TLS: TLS{Wanted: modes, Client: true, Peer: true},
+func newTLSSimulator(modes v1alpha1.TLSModes) *tlsSimulator {
+	w := &tlsSimulator{State{
+		Now: epoch, Limits: DefaultLimits(), Bootstrapped: true, MembershipKnown: true,
+		Spec: Spec{Replicas: 3}, Pods: map[int]Pod{}, Volumes: map[int]Volume{}, TLS: TLS{Desired: modes, ClientCertReady: true, PeerCertReady: true},
 		StatefulSet: &StatefulSet{Replicas: 3, Observed: true, Modes: modes, Revision: fmt.Sprint(modes)},
 	}}
 	for i := range 3 {
 		w.Pods[i] = w.newPod()
 		w.Volumes[i] = Volume{Member: MemberID(i + 1), PeerTLS: modes.Peer == v1alpha1.TLSRequired}
 		w.Members = append(w.Members, Member{
-			ID: MemberID(i + 1), Ordinal: i, Started: true, Answers: true, Leader: i == 0, PeerTLS: modes.Peer == v1alpha1.TLSRequired,
+			ID: MemberID(i + 1), Ordinal: i, Started: true, Responsive: true, Leader: i == 0, PeerTLS: modes.Peer == v1alpha1.TLSRequired,
 		})
 	}
 	return w
 }
 
-func (w *livingWorld) newPod() Pod {
+func (w *tlsSimulator) newPod() Pod {
 	return Pod{Revision: w.StatefulSet.Revision, Modes: w.StatefulSet.Modes, Ready: true, Running: true}
 }
 
 // advance executes the planner's next step. It returns false if there is none.
-func (w *livingWorld) live(t *testing.T) bool {
+func (w *tlsSimulator) advance(t *testing.T) bool {
 	w.Now = w.Now.Add(w.Limits.PeerURLPause)
-	w.StatefulSet.Differs = NextTLSModes(&w.World) != w.StatefulSet.Modes
-	d := Next(w.World)
+	w.StatefulSet.Differs = NextTLSModes(&w.State) != w.StatefulSet.Modes
+	d := Next(w.State)
 	switch d.Step.Action {
 	case Nothing:
-		return d.Operation != none
+		return d.Operation != opNone
 	case ApplySet:
-		w.StatefulSet.Modes = NextTLSModes(&w.World)
+		w.StatefulSet.Modes = NextTLSModes(&w.State)
 		w.StatefulSet.Revision = fmt.Sprint(w.StatefulSet.Modes)
 	case DeletePod:
 		w.Pods[d.Step.Ordinal] = w.newPod()
@@ -64,7 +64,7 @@ func (w *livingWorld) live(t *testing.T) bool {
 
 // check verifies that every member can reach every other, and that clients can reach all members with one
 // scheme.
-func (w *livingWorld) check(t *testing.T) {
+func (w *tlsSimulator) check(t *testing.T) {
 	t.Helper()
 	plain, secure := true, true
 	for _, m := range w.Members {
@@ -91,32 +91,32 @@ func (w *livingWorld) check(t *testing.T) {
 
 // Every change of TLS modes must converge, even if it is changed again midway, and members must be able to
 // reach each other throughout.
-func TestModesChangeInSafeSteps(t *testing.T) {
+func TestTLSModeTransitionsKeepConnectivity(t *testing.T) {
 	for seed := range uint64(300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			pick := func() v1alpha1.TLSModes {
 				return v1alpha1.TLSModes{Client: tlsModes[random.IntN(3)], Peer: tlsModes[random.IntN(3)]}
 			}
-			w := newLivingWorld(v1alpha1.TLSModes{Client: v1alpha1.TLSDisabled, Peer: v1alpha1.TLSDisabled})
+			w := newTLSSimulator(v1alpha1.TLSModes{Client: v1alpha1.TLSDisabled, Peer: v1alpha1.TLSDisabled})
 			for range 5 {
-				w.TLS.Wanted = pick()
+				w.TLS.Desired = pick()
 				for range random.IntN(30) {
-					w.live(t)
+					w.advance(t)
 					w.check(t)
 				}
 			}
 			for range 100 {
-				if !w.live(t) {
+				if !w.advance(t) {
 					break
 				}
 				w.check(t)
 			}
-			if w.StatefulSet.Modes != w.TLS.Wanted {
-				t.Errorf("got to %v, wanted %v: %+v", w.StatefulSet.Modes, w.TLS.Wanted, Next(w.World))
+			if w.StatefulSet.Modes != w.TLS.Desired {
+				t.Errorf("got to %v, wanted %v: %+v", w.StatefulSet.Modes, w.TLS.Desired, Next(w.State))
 			}
 			for i, p := range w.Pods {
-				if p.Modes != w.TLS.Wanted {
+				if p.Modes != w.TLS.Desired {
 					t.Errorf("pod %d: %v", i, p.Modes)
 				}
 			}
@@ -126,11 +126,11 @@ func TestModesChangeInSafeSteps(t *testing.T) {
 
 // If the StatefulSet is deleted during a TLS mode change, it must be recreated in a mode in which all old
 // pods can reach the new ones.
-func TestModesOfALostSet(t *testing.T) {
+func TestTLSModesOfRecreatedStatefulSet(t *testing.T) {
 	for _, c := range []struct {
-		pods   []v1alpha1.TLSMode
-		wanted v1alpha1.TLSMode
-		want   v1alpha1.TLSMode
+		pods    []v1alpha1.TLSMode
+		desired v1alpha1.TLSMode
+		want    v1alpha1.TLSMode
 	}{
 		{[]v1alpha1.TLSMode{v1alpha1.TLSRequired, v1alpha1.TLSPermissive}, v1alpha1.TLSRequired, v1alpha1.TLSPermissive},
 		{[]v1alpha1.TLSMode{v1alpha1.TLSDisabled, v1alpha1.TLSPermissive}, v1alpha1.TLSRequired, v1alpha1.TLSPermissive},
@@ -139,12 +139,12 @@ func TestModesOfALostSet(t *testing.T) {
 		{nil, v1alpha1.TLSRequired, v1alpha1.TLSPermissive},
 		{nil, v1alpha1.TLSDisabled, v1alpha1.TLSDisabled},
 	} {
-		w := World{Bootstrapped: true, Pods: map[int]Pod{}, TLS: TLS{Wanted: v1alpha1.TLSModes{Peer: c.wanted}, Peer: true}}
+		w := State{Bootstrapped: true, Pods: map[int]Pod{}, TLS: TLS{Desired: v1alpha1.TLSModes{Peer: c.desired}, PeerCertReady: true}}
 		for i, m := range c.pods {
 			w.Pods[i] = Pod{Modes: v1alpha1.TLSModes{Peer: m}}
 		}
 		if got := NextTLSModes(&w).Peer; got != c.want {
-			t.Errorf("pods %v, wanted %s: %s, not %s", c.pods, c.wanted, got, c.want)
+			t.Errorf("pods %v, wanted %s: %s, not %s", c.pods, c.desired, got, c.want)
 		}
 	}
 }

@@ -31,21 +31,21 @@ func TestTranscripts(t *testing.T) {
 	})
 }
 
-func render(w World, d Decision) string {
-	what := d.Step.String()
+func render(w State, d Decision) string {
+	summary := d.Step.String()
 	switch {
 	case d.Overdue(w.Now):
-		what = "wait, overdue"
+		summary = "wait, overdue"
 	case d.Waiting():
-		what = "wait " + d.Deadline.Sub(w.Now).String()
+		summary = "wait " + d.Deadline.Sub(w.Now).String()
 	case d.Step.Action == Nothing:
-		what = "nothing"
+		summary = "nothing"
 	}
 	op := string(d.Operation)
 	if op == "" {
 		op = "-"
 	}
-	out := fmt.Sprintf("%s: %s\n%s: %s", op, what, d.Reason, d.Message)
+	out := fmt.Sprintf("%s: %s\n%s: %s", op, summary, d.Reason, d.Message)
 	if d.ReasonIfFailed != "" {
 		out += "\nif it fails: " + d.ReasonIfFailed
 	}
@@ -84,12 +84,12 @@ var epoch = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 // other-url. StatefulSet and pods take client= and peer= for their TLS modes. survivor=2/100/99
 // is what a member without a quorum reports: the term and the index of its last log entry, and
 // its commit index.
-func parseWorld(text string) (World, error) {
-	w := World{
-		Now: epoch, Limits: DefaultLimits(), Bootstrapped: true, ListKnown: true,
+func parseWorld(text string) (State, error) {
+	w := State{
+		Now: epoch, Limits: DefaultLimits(), Bootstrapped: true, MembershipKnown: true,
 		Spec: Spec{Replicas: 3, VolumeBytes: 10}, Pods: map[int]Pod{}, Volumes: map[int]Volume{},
-		ClusterID: ourCluster, KnownClusterID: ourCluster,
-		Survivors: map[int]Survivor{}, NextPermission: "x/2",
+		ClusterID: ourCluster, StatusClusterID: ourCluster,
+		Survivors: map[int]Survivor{}, NextApproval: "x/2",
 	}
 	for _, line := range strings.Split(text, "\n") {
 		if strings.HasPrefix(line, "#") {
@@ -100,7 +100,7 @@ func parseWorld(text string) (World, error) {
 			return w, fmt.Errorf("%q: %w", line, err)
 		}
 	}
-	if !w.ListKnown {
+	if !w.MembershipKnown {
 		w.Members = nil
 	}
 	return w, nil
@@ -127,23 +127,23 @@ func parseFields(line string) fields {
 
 func (f fields) has(k string) bool { _, ok := f.values[k]; return ok }
 
-func (f fields) text(k, otherwise string) string {
+func (f fields) text(k, fallback string) string {
 	if f.has(k) {
 		return f.values[k]
 	}
-	return otherwise
+	return fallback
 }
 
-func (f fields) number(k string, otherwise int) int {
-	n, err := strconv.Atoi(f.text(k, strconv.Itoa(otherwise)))
+func (f fields) number(k string, fallback int) int {
+	n, err := strconv.Atoi(f.text(k, strconv.Itoa(fallback)))
 	if err != nil {
 		panic(err)
 	}
 	return n
 }
 
-func (f fields) ago(k string, otherwise time.Duration) time.Time {
-	d, err := time.ParseDuration(f.text(k, otherwise.String()))
+func (f fields) ago(k string, fallback time.Duration) time.Time {
+	d, err := time.ParseDuration(f.text(k, fallback.String()))
 	if err != nil {
 		panic(err)
 	}
@@ -158,7 +158,7 @@ func (f fields) id(k string) MemberID {
 	return MemberID(n)
 }
 
-func (f fields) into(w *World) error {
+func (f fields) into(w *State) error {
 	switch f.head {
 	case "spec":
 		w.Spec.Replicas, w.Spec.VolumeBytes = f.number("replicas", 3), int64(f.number("size", 10))
@@ -168,14 +168,14 @@ func (f fields) into(w *World) error {
 	case "set":
 		w.StatefulSet = &StatefulSet{
 			Replicas: f.number("replicas", 3), Revision: f.text("rev", "a"), Differs: f.has("differs"),
-			ClaimsDiffer: f.has("claims-differ"), Observed: !f.has("unobserved"), Terminating: f.has("terminating"),
-			Modes: f.modes(), Refused: f.text("refused", ""),
+			ClaimTemplateDiffers: f.has("claims-differ"), Observed: !f.has("unobserved"), Terminating: f.has("terminating"),
+			Modes: f.modes(), PodCreateError: f.text("refused", ""),
 		}
 	case "objects":
 		w.ObjectsToApply = f.rest
 	case "repair":
 		w.Spec.Repair = Repair{
-			Manual: f.has("manual"), ReplaceLost: f.has("replace-lost"), RecoverQuorum: f.has("recover"),
+			Manual: f.has("manual"), ReplaceOnLostNode: f.has("replace-lost"), RecoverQuorum: f.has("recover"),
 			Grace: epoch.Sub(f.ago("grace", 0)),
 		}
 	case "alarm":
@@ -183,11 +183,11 @@ func (f fields) into(w *World) error {
 	case "autogrow":
 		w.Spec.AutoGrowBytes, w.Spec.QuotaFollowsVolume = int64(f.number("max", 0)), f.has("quota-follows")
 	case "used-permission":
-		w.PermissionUsed = true
+		w.ApprovalUsed = true
 	case "confirmed":
-		w.RecoveryAllowed = true
+		w.RecoveryApproved = true
 	case "recovery":
-		w.Recovery = &Recovery{Ordinal: f.number("ordinal", 0), Word: f.text("word", "w")}
+		w.Recovery = &Recovery{Ordinal: f.number("ordinal", 0), ID: f.text("word", "w")}
 	case "restore":
 		w.Restore = &Restore{Name: "r", Phase: RestorePhase(f.text("phase", "")), RevisionBefore: int64(f.number("above", 0)), Orphaned: f.has("orphaned")}
 	case "cluster":
@@ -195,34 +195,34 @@ func (f fields) into(w *World) error {
 	case "restored":
 		w.Restored = true
 	case "class-missing":
-		w.ClassMissing = strings.Join(f.rest, " ")
+		w.StorageClassError = strings.Join(f.rest, " ")
 	case "begins-with":
 		w.Spec.BootstrapRestore = f.rest[0]
 	case "other-data":
 		w.HasOldData = true
 	case "failed":
-		w.RestoreFailed = strings.Join(f.rest, " ")
+		w.RestoreFailure = strings.Join(f.rest, " ")
 	case "revision":
 		n, err := strconv.Atoi(f.rest[0])
 		w.Revision = int64(n)
 		return err
 	case "forcing":
-		w.SettingsRecovery = f.rest[0]
+		w.ConfiguredRecoveryID = f.rest[0]
 	case "settings-differ":
-		w.SettingsDiffer = true
+		w.ConfigMapDiffers = true
 	case "tls":
-		w.TLS = TLS{Wanted: f.modes(), Client: f.has("client-certs"), Peer: f.has("peer-certs")}
+		w.TLS = TLS{Desired: f.modes(), ClientCertReady: f.has("client-certs"), PeerCertReady: f.has("peer-certs")}
 	case "auth":
 		w.Auth = Auth{
-			Wanted: f.has("wanted"), Ready: f.has("ready"), EnabledByOperator: f.has("kept"), Known: f.has("known"), Enabled: f.has("enabled"),
-			Accepted: f.has("accepted"), Current: f.has("current"),
+			Desired: f.has("wanted"), PasswordAvailable: f.has("ready"), EnabledByOperator: f.has("kept"), Known: f.has("known"), Enabled: f.has("enabled"),
+			PasswordAccepted: f.has("accepted"), PasswordCurrent: f.has("current"),
 		}
 	case "auth-trouble":
-		w.Auth.Reason, w.Auth.Trouble = f.rest[0], strings.Join(f.rest[1:], " ")
+		w.Auth.Reason, w.Auth.Problem = f.rest[0], strings.Join(f.rest[1:], " ")
 	case "tls-trouble":
-		w.TLS.Trouble = strings.Join(f.rest, " ")
+		w.TLS.Problem = strings.Join(f.rest, " ")
 	case "taken":
-		w.NamesTaken = strings.Join(f.rest, " ")
+		w.NameConflicts = strings.Join(f.rest, " ")
 	case "leftover":
 		w.Leftover = f.rest[0]
 	case "contested":
@@ -230,7 +230,7 @@ func (f fields) into(w *World) error {
 	case "invalid":
 		w.SpecError = strings.Join(f.rest, " ")
 	case "last-backup":
-		w.LastBackup = f.backup()
+		w.FinalBackup = f.backup()
 	case "update-backup":
 		w.UpdateBackup = f.backup()
 	case "keyspace-backups":
@@ -245,9 +245,9 @@ func (f fields) into(w *World) error {
 	case "deleting":
 		w.Deleting = true
 	case "new":
-		w.Bootstrapped, w.ListKnown = false, false
+		w.Bootstrapped, w.MembershipKnown = false, false
 	case "blind":
-		w.ListKnown = false
+		w.MembershipKnown = false
 	case "waited":
 		w.Operation = Operation{
 			Type: operation(f.rest[0]), Ordinal: f.number("ordinal", -1),
@@ -263,25 +263,25 @@ func (f fields) into(w *World) error {
 	return nil
 }
 
-func (f fields) intoOrdinal(w *World, ordinal int) {
+func (f fields) intoOrdinal(w *State, ordinal int) {
 	if state, ok := f.values["pod"]; ok {
 		w.Pods[ordinal] = Pod{
 			Revision: f.text("rev", "a"), CreatedAt: f.ago("age", 10*time.Minute),
-			Ready: state == "ready", ReadyChangedAt: f.ago("for", time.Minute), WasReady: f.has("was-ready"), Unscheduled: f.has("unscheduled"),
+			Ready: state == "ready", ReadyChangedAt: f.ago("for", time.Minute), WasReady: f.has("was-ready"), Unschedulable: f.has("unscheduled"),
 			ViolatesSpread: f.has("violates-spread"),
-			Running:        state == "ready" || state == "starting", StartedAt: f.ago("started", 0), ExitCode: f.number("exit", 0), Waiting: f.text("waiting", ""),
+			Running:        state == "ready" || state == "starting", StartedAt: f.ago("started", 0), ExitCode: f.number("exit", 0), WaitingReason: f.text("waiting", ""),
 			Terminating: f.has("ending"), TerminatingAt: f.ago("ending", 0),
-			NeedsRestart: map[string]Restart{"": ToRaiseQuota, "grow": ToGrow, "grow-unused": ToGrowUnused, "no": ""}[f.text("restart", "no")], Kept: f.has("kept"), Refused: f.text("refused", ""), NodeGone: f.text("node", "") == "gone", NodeDown: f.text("node", "") == "down",
+			NeedsRestart: map[string]RestartReason{"": RestartForQuota, "grow": RestartForFileSystemResize, "grow-unused": RestartForOfflineExpansion, "no": ""}[f.text("restart", "no")], Held: f.has("kept"), StartError: f.text("refused", ""), NodeGone: f.text("node", "") == "gone", NodeDown: f.text("node", "") == "down",
 			Modes: f.modes(),
 		}
 	}
 	if f.has("vol") {
 		v := Volume{
 			CreatedAt: f.ago("vol-age", 10*time.Minute), RequestBytes: int64(f.number("vol", 10)),
-			Expandable: !f.has("fixed"), Terminating: f.has("vol-ending"), Lost: f.has("vol-lost"), Owned: f.has("owned"), Unmarked: f.has("prunable"), HasFinalizer: f.has("vol-held"), Member: f.id("member"),
-			NodeGone: f.text("vol-node", "") == "gone", OtherClass: f.text("vol-class", "") == "other",
+			Expandable: !f.has("fixed"), Terminating: f.has("vol-ending"), Lost: f.has("vol-lost"), Owned: f.has("owned"), MissingMetadata: f.has("prunable"), HasFinalizer: f.has("vol-held"), Member: f.id("member"),
+			NodeGone: f.text("vol-node", "") == "gone", StorageClassDiffers: f.text("vol-class", "") == "other",
 			CapacityBytes: int64(f.number("vol-has", f.number("vol", 10))), PeerTLS: f.has("https") != f.has("vol-differs"),
-			OtherToken: f.has("other-token"), LacksRequests: f.has("lacks-requests"), Unbound: f.has("unbound") || f.has("no-class"), ClassMissing: f.text("no-class", ""),
+			TokenDiffers: f.has("other-token"), MissingRequests: f.has("lacks-requests"), Unbound: f.has("unbound") || f.has("no-class"), StorageClassError: f.text("no-class", ""),
 		}
 		if f.has("recorded") || f.has("unrecorded") {
 			v.Member = f.id("recorded")
@@ -293,7 +293,7 @@ func (f fields) intoOrdinal(w *World, ordinal int) {
 	}
 	if text, ok := f.values["survivor"]; ok {
 		s := Survivor{Member: f.id("recorded")}
-		if _, err := fmt.Sscanf(text, "%d/%d/%d", &s.LogTerm, &s.LogIndex, &s.Committed); err != nil {
+		if _, err := fmt.Sscanf(text, "%d/%d/%d", &s.LogTerm, &s.LogIndex, &s.CommitIndex); err != nil {
 			panic(err)
 		}
 		if text, ok := f.values["group2"]; ok {
@@ -308,8 +308,8 @@ func (f fields) intoOrdinal(w *World, ordinal int) {
 	if f.has("member") {
 		w.Members = append(w.Members, Member{
 			ID: f.id("member"), Ordinal: ordinal, Learner: f.has("learner"), Started: !f.has("unstarted"),
-			Answers: !f.has("silent") && !f.has("unstarted"), Leader: f.has("leader"), Lag: uint64(f.number("lag", 0)),
-			Leaderless: f.has("leaderless"), PeerTLS: f.has("https"), OtherURL: f.has("other-url"),
+			Responsive: !f.has("silent") && !f.has("unstarted"), Leader: f.has("leader"), Lag: uint64(f.number("lag", 0)),
+			Leaderless: f.has("leaderless"), PeerTLS: f.has("https"), PeerURLMismatch: f.has("other-url"),
 			DBBytes: int64(f.number("db", 0)), UsedBytes: int64(f.number("used", f.number("db", 0))), QuotaBytes: int64(f.number("quota", 0)),
 			Compacted: f.has("compacted"),
 		})
@@ -317,12 +317,12 @@ func (f fields) intoOrdinal(w *World, ordinal int) {
 }
 
 func (f fields) backup() *Backup {
-	b := &Backup{Name: f.rest[0], State: BackupState(f.rest[1]), Why: strings.Join(f.rest[2:], " ")}
+	b := &Backup{Name: f.rest[0], State: BackupState(f.rest[1]), Message: strings.Join(f.rest[2:], " ")}
 	if b.State == "Missing" {
 		b.State = BackupMissing
 	}
-	b.Lacks, b.LacksOthers = int64(f.number("lacks", 0)), f.has("lacks-others")
-	b.Last = f.has("last")
+	b.MissingRevisions, b.MissesOtherWrites = int64(f.number("lacks", 0)), f.has("lacks-others")
+	b.LastAttempt = f.has("last")
 	return b
 }
 

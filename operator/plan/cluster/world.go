@@ -17,8 +17,8 @@ import (
 // MemberID is the ID of a cluster member. The ID of a real member is never 0.
 type MemberID uint64
 
-// World is a snapshot of all the desired and observed state that a decision may depend on.
-type World struct {
+// State is a snapshot of all the desired and observed state that a decision may depend on.
+type State struct {
 	// Now is the time of the observation. The planner reads no other clock.
 	Now    time.Time
 	Spec   Spec
@@ -38,7 +38,7 @@ type World struct {
 	ObjectsToApply []string
 	// NameConflicts is a message about objects that the operator does not own but whose names the members
 	// need. It is empty if there are none.
-	NamesTaken string
+	NameConflicts string
 	// Leftover is the "Kind/name" of an object of a previous cluster with the same name that Kubernetes has
 	// not garbage collected yet, or empty if there is none.
 	Leftover string
@@ -46,7 +46,7 @@ type World struct {
 	// objects are temporarily not treated as out of date.
 	ContestedObjects []string
 	// ConfigMapDiffers is true if the members' ConfigMap differs from MemberConfigs.
-	SettingsDiffer bool
+	ConfigMapDiffers bool
 	// StatefulSet is nil if the StatefulSet does not exist.
 	StatefulSet *StatefulSet
 	// Pods and Volumes are keyed by ordinal. They include ordinals beyond
@@ -57,31 +57,31 @@ type World struct {
 	// it stays true as long as any volume exists.
 	Bootstrapped bool
 	// MembershipKnown is true if Members comes from a linearizable read. Otherwise Members is empty.
-	ListKnown bool
-	Members   []Member
+	MembershipKnown bool
+	Members         []Member
 	// ClusterID is the ID of the cluster that Members belongs to. StatusClusterID is the ID recorded in the
 	// status, or 0 if there is none.
-	ClusterID, KnownClusterID uint64
+	ClusterID, StatusClusterID uint64
 	// ForeignResponses is true if the responses came from members of another cluster. See
 	// DropForeignResponses.
-	ForeignAnswers bool
+	ForeignResponses bool
 	// Alarms is valid only if MembershipKnown is true.
 	Alarms []Alarm
 	// Survivors holds, by ordinal, the responding members whose identity matches the one recorded on their
 	// PVC. It is consulted only while there is no quorum.
 	Survivors map[int]Survivor
 	// RecoveryApproved is true if the user has approved forcing a new cluster from a surviving member.
-	RecoveryAllowed bool
+	RecoveryApproved bool
 	// NextApproval is the annotation value that would approve a recovery. ApprovalUsed is true if the
 	// annotation's current value was already used.
-	NextPermission string
-	PermissionUsed bool
+	NextApproval string
+	ApprovalUsed bool
 	// Recovery is the quorum recovery in progress, or nil.
 	Recovery *Recovery
 	// Restore is the restore in progress, or nil.
 	Restore *Restore
 	// RestoreFailure is the failure message of the restore in spec.bootstrap, or empty if it has not failed.
-	RestoreFailed string
+	RestoreFailure string
 	// HasOldData is true if the cluster should bootstrap from a restore, but its volumes hold the data of a
 	// previous cluster with the same name.
 	HasOldData bool
@@ -90,17 +90,17 @@ type World struct {
 	Restored bool
 	// StorageClassError explains that the storage class in the spec does not exist and how to fix that, or is
 	// empty if it exists. It is looked up only when a volume has a different class.
-	ClassMissing string
+	StorageClassError string
 	// Revision is the highest key-value revision that a responding member has reported.
 	Revision int64
 	// ConfiguredRecoveryID is the recovery ID in the members' ConfigMap, or empty if the ConfigMap requests
 	// no recovery.
-	SettingsRecovery string
+	ConfiguredRecoveryID string
 	// HasFinalizer is true if the MetaStoreCluster has the operator's finalizer.
 	HasFinalizer bool
 	// FinalBackup must complete before the cluster is deleted, and UpdateBackup before the members get a new
 	// image. Each is nil if no such backup is required.
-	LastBackup, UpdateBackup *Backup
+	FinalBackup, UpdateBackup *Backup
 	// KeyspaceBackups lists the keyspaces that need the cluster for a final backup.
 	KeyspaceBackups KeyspaceBackups
 	// Operation is the current operation as last reported in the status. Losing it only resets the start time
@@ -141,7 +141,7 @@ type Repair struct {
 	// Grace overrides Limits.RepairGrace and Limits.LostGrace if it is not 0.
 	Grace time.Duration
 	// ReplaceOnLostNode allows replacing a member whose node is unreachable.
-	ReplaceLost bool
+	ReplaceOnLostNode bool
 	// RecoverQuorum allows a recovery without the user's approval once quorum is permanently lost.
 	RecoverQuorum bool
 }
@@ -152,7 +152,7 @@ type Limits struct {
 	StartTimeout time.Duration
 	// UnresponsiveGrace is how long a running pod must have been unready, with its member not responding,
 	// before it is considered broken.
-	SilentGrace time.Duration
+	UnresponsiveGrace time.Duration
 	// JoinTimeout is how long a learner may take to become ready for promotion.
 	JoinTimeout time.Duration
 	// RepairGrace is how long a member must have been failing before its data is discarded.
@@ -160,10 +160,10 @@ type Limits struct {
 	// LostGrace takes the place of RepairGrace for an unreachable node and for lost quorum.
 	LostGrace time.Duration
 	// ConfigMapSyncDelay is how long a new pod may see a stale version of the members' ConfigMap.
-	StaleSettings time.Duration
+	ConfigMapSyncDelay time.Duration
 	// PVCGrace is how long a new pod may be observed without its PVC. PVCs come from a different cache, which
 	// may lag.
-	ClaimGrace time.Duration
+	PVCGrace time.Duration
 	// RepairInterval is the minimum age of a volume before it is discarded, so that a member that keeps
 	// failing is not replaced in a tight loop.
 	RepairInterval time.Duration
@@ -171,10 +171,10 @@ type Limits struct {
 	ObjectTimeout time.Duration
 	// OnlineExpansionTimeout is how long a file system may take to be resized while its pod runs. The kubelet
 	// may need two minutes to notice that the volume was expanded.
-	GrowTimeout time.Duration
+	OnlineExpansionTimeout time.Duration
 	// OfflineExpansionTimeout is how long a member may be stopped for offline volume expansion. Kubernetes
 	// may need five minutes to retry the driver, plus the time to detach the volume.
-	GrowUnusedTimeout time.Duration
+	OfflineExpansionTimeout time.Duration
 	// PeerURLPause is the delay between two peer URL changes. It is long enough for a member to notice that
 	// it has lost its leader.
 	PeerURLPause time.Duration
@@ -182,7 +182,7 @@ type Limits struct {
 	DefragmentInterval time.Duration
 	// DefragmentTimeout is how long a pending defragmentation is retried, including operator downtime, before
 	// the next member is tried. It keeps a member that cannot be defragmented from blocking the others.
-	DefragmentTurn time.Duration
+	DefragmentTimeout time.Duration
 	// RestoreTimeout is how long a restore may work on the first member's volume before the cluster is
 	// reported as stalled.
 	RestoreTimeout time.Duration
@@ -197,23 +197,23 @@ type Limits struct {
 // DefaultLimits returns the limits used in production.
 func DefaultLimits() Limits {
 	return Limits{
-		StartTimeout:       5 * time.Minute,
-		SilentGrace:        10 * time.Second,
-		JoinTimeout:        30 * time.Minute,
-		RepairGrace:        30 * time.Second,
-		LostGrace:          5 * time.Minute,
-		StaleSettings:      30 * time.Second,
-		ClaimGrace:         30 * time.Second,
-		RepairInterval:     2 * time.Minute,
-		ObjectTimeout:      2 * time.Minute,
-		GrowTimeout:        5 * time.Minute,
-		GrowUnusedTimeout:  15 * time.Minute,
-		PeerURLPause:       3 * time.Second,
-		RestoreTimeout:     time.Hour,
-		MaxLag:             1000,
-		DefragmentInterval: 10 * time.Second,
-		DefragmentTurn:     2 * time.Minute,
-		BackupTimeout:      time.Hour,
+		StartTimeout:            5 * time.Minute,
+		UnresponsiveGrace:       10 * time.Second,
+		JoinTimeout:             30 * time.Minute,
+		RepairGrace:             30 * time.Second,
+		LostGrace:               5 * time.Minute,
+		ConfigMapSyncDelay:      30 * time.Second,
+		PVCGrace:                30 * time.Second,
+		RepairInterval:          2 * time.Minute,
+		ObjectTimeout:           2 * time.Minute,
+		OnlineExpansionTimeout:  5 * time.Minute,
+		OfflineExpansionTimeout: 15 * time.Minute,
+		PeerURLPause:            3 * time.Second,
+		RestoreTimeout:          time.Hour,
+		MaxLag:                  1000,
+		DefragmentInterval:      10 * time.Second,
+		DefragmentTimeout:       2 * time.Minute,
+		BackupTimeout:           time.Hour,
 	}
 }
 
@@ -224,13 +224,13 @@ type StatefulSet struct {
 	// template.
 	Differs bool
 	// ClaimTemplateDiffers is true if the volume claim template has the wrong size or storage class.
-	ClaimsDiffer bool
+	ClaimTemplateDiffers bool
 	// Observed is true if the StatefulSet controller has observed the latest generation, so that Revision is
 	// current.
 	Observed bool
 	// PodCreateError explains why the API server rejects one of the pods and how to fix that. It is empty if
 	// no pod is rejected.
-	Refused string
+	PodCreateError string
 	// Revision is the controller revision of the current pod template.
 	Revision    string
 	Terminating bool
@@ -254,9 +254,9 @@ type Pod struct {
 	ExitCode int
 	// WaitingReason is the kubelet's or scheduler's reason why the server is not running, or empty if it is
 	// running.
-	Waiting string
+	WaitingReason string
 	// Unschedulable is true if the scheduler found no node for the pod.
-	Unscheduled bool
+	Unschedulable bool
 	// ViolatesSpread is true if a topology spread constraint is one reason why the pod is unschedulable.
 	ViolatesSpread bool
 	Terminating    bool
@@ -266,26 +266,26 @@ type Pod struct {
 	NodeGone, NodeDown bool
 	// StartError explains why the kubelet cannot start the server without manual intervention, and how to fix
 	// that. It is empty if the server can start or the cause is unknown.
-	Refused string
+	StartError string
 	// Modes holds the TLS modes that the server was started with.
 	Modes v1alpha1.TLSModes
 	// Held is true if the pod has the offline expansion finalizer, which ReleasePod removes.
-	Kept bool
+	Held bool
 	// NeedsRestart is the reason why the pod needs a restart although its template is current, or empty.
-	NeedsRestart Restart
+	NeedsRestart RestartReason
 }
 
 // RestartReason is the purpose of a pod restart, phrased for use in messages.
-type Restart string
+type RestartReason string
 
 const (
 	// RestartForQuota means that the quota the member started with has caused a NOSPACE alarm, and a larger
 	// quota is now configured.
-	ToRaiseQuota Restart = "to pick up a larger quota"
+	RestartForQuota RestartReason = "to pick up a larger quota"
 	// RestartForFileSystemResize means that the file system is resized only when a new pod mounts it.
-	ToGrow Restart = "to resize its file system"
+	RestartForFileSystemResize RestartReason = "to resize its file system"
 	// RestartForOfflineExpansion means that the volume cannot be expanded while a pod uses it.
-	ToGrowUnused Restart = "for offline volume expansion"
+	RestartForOfflineExpansion RestartReason = "for offline volume expansion"
 )
 
 // Volume is the observed state of one ordinal's PVC and its PersistentVolume.
@@ -296,13 +296,13 @@ type Volume struct {
 	// CapacityBytes is the volume's actual size, which lags RequestBytes during an expansion.
 	CapacityBytes int64
 	// ExpansionStuck is true if the volume is not being expanded although its PVC requests more.
-	Stuck bool
+	ExpansionStuck bool
 	// Unbound is true if the PVC was never bound to a volume. If it never will be, StorageClassError explains
 	// why and how to fix it.
-	Unbound      bool
-	ClassMissing string
+	Unbound           bool
+	StorageClassError string
 	// StorageClassDiffers is true if the PVC's storage class differs from the spec.
-	OtherClass bool
+	StorageClassDiffers bool
 	// Expandable is true if the storage class allows volume expansion.
 	Expandable  bool
 	Terminating bool
@@ -312,7 +312,7 @@ type Volume struct {
 	NodeGone bool
 	// MissingMetadata is true if the PVC lacks the operator's labels or the annotations that stop Argo CD
 	// from pruning it.
-	Unmarked bool
+	MissingMetadata bool
 	// Owned is true if the cluster is an owner of the PVC, which is then garbage collected with it.
 	Owned bool
 	// HasFinalizer is true if the PVC has the finalizer that ReleaseVolume removes.
@@ -324,10 +324,10 @@ type Volume struct {
 	// PeerTLS is true if the PVC records that the member's peer URL uses https.
 	PeerTLS bool
 	// TokenDiffers is true if the cluster token recorded on the PVC is not the cluster's current token.
-	OtherToken bool
+	TokenDiffers bool
 	// MissingRequests is true if the PVC's list of completed restore and recovery requests lacks entries that
 	// other PVCs have.
-	LacksRequests bool
+	MissingRequests bool
 }
 
 // Member combines an entry of the member list with the status that the member itself reports.
@@ -337,13 +337,13 @@ type Member struct {
 	// for a member that the operator does not manage.
 	Ordinal int
 	// PeerURLMismatch is true if the member's peer URL does not point to its pod.
-	OtherURL bool
-	Learner  bool
+	PeerURLMismatch bool
+	Learner         bool
 	// Started is true if the member has served at least once.
 	Started bool
 	// Responsive is true if the member responded during this observation, with the expected ID.
-	Answers bool
-	Leader  bool
+	Responsive bool
+	Leader     bool
 	// Leaderless is true if the member responded and has no leader.
 	Leaderless bool
 	// PeerTLS is true if the member's peer URL uses https.

@@ -10,11 +10,11 @@ import (
 
 // sample returns the counters of two members with two CPUs each, after the given number of seconds.
 func sample(seconds float64, change ...func(*Sample)) Sample {
-	s := Sample{At: noon.Add(time.Duration(seconds) * time.Second), Revision: int64(1 + 5*seconds), Work: member.Work{
+	s := Sample{At: noon.Add(time.Duration(seconds) * time.Second), Revision: int64(1 + 5*seconds), Load: member.Load{
 		Upgraded:  true,
 		Groups:    []member.Group{{ID: 1, Leader: 7}, {ID: 2, Leader: 8}},
 		Keyspaces: []member.PlacedKeyspace{{Name: "a", Group: 2, Revision: int64(9 + 30*seconds), SizeBytes: 4}},
-		Processors: map[member.ID]member.Processors{
+		CPU: map[member.ID]member.CPUUsage{
 			7: {Seconds: 100 + 1.5*seconds, Count: 2}, 8: {Seconds: 0.5 * seconds, Count: 2},
 		},
 	}}
@@ -26,8 +26,8 @@ func sample(seconds float64, change ...func(*Sample)) Sample {
 
 func TestMeasure(t *testing.T) {
 	want := &Load{
-		At: noon.Add(100 * time.Second), Upgraded: true, LeastUse: 0.25,
-		Groups:    []Group{{ID: 1, LeaderProcessors: 1.5, LeaderUse: 0.75, Fixed: 5}, {ID: 2, LeaderProcessors: 0.5, LeaderUse: 0.25}},
+		At: noon.Add(100 * time.Second), Upgraded: true, MinUtilization: 0.25,
+		Groups:    []Group{{ID: 1, LeaderCPUs: 1.5, LeaderUtilization: 0.75, PinnedWrites: 5}, {ID: 2, LeaderCPUs: 0.5, LeaderUtilization: 0.25}},
 		Keyspaces: []Keyspace{{Name: "a", Group: 2, Writes: 30, SizeBytes: 4}, {Name: "new", Group: 1}},
 	}
 	end := sample(100, func(s *Sample) {
@@ -41,18 +41,18 @@ func TestMeasure(t *testing.T) {
 		t.Errorf("a restored keyspace: got %+v", got)
 	}
 	many := func(s *Sample) {
-		for id, p := range s.Processors {
-			s.Processors[id] = member.Processors{Seconds: p.Seconds, Count: 50}
+		for id, p := range s.CPU {
+			s.CPU[id] = member.CPUUsage{Seconds: p.Seconds, Count: 50}
 		}
 	}
-	if got := Measure(sample(0, many), sample(100, many)); got.LeastUse != 0.01 || got.Groups[0] != want.Groups[0] {
+	if got := Measure(sample(0, many), sample(100, many)); got.MinUtilization != 0.01 || got.Groups[0] != want.Groups[0] {
 		t.Errorf("members with many processors: got %+v", got)
 	}
 	for name, change := range map[string]func(*Sample){
 		"another leader":       func(s *Sample) { s.Groups[0].Leader = 8 },
 		"no leader":            func(s *Sample) { s.Groups[1].Leader = 0 },
-		"a restarted member":   func(s *Sample) { s.Processors[7] = member.Processors{Seconds: 1, Count: 2} },
-		"another member":       func(s *Sample) { s.Processors[9] = member.Processors{Seconds: 1, Count: 2} },
+		"a restarted member":   func(s *Sample) { s.CPU[7] = member.CPUUsage{Seconds: 1, Count: 2} },
+		"another member":       func(s *Sample) { s.CPU[9] = member.CPUUsage{Seconds: 1, Count: 2} },
 		"a new group":          func(s *Sample) { s.Groups = append(s.Groups, member.Group{ID: 3, Leader: 7}) },
 		"a clock that stopped": func(s *Sample) { s.At = noon },
 	} {

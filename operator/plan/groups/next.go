@@ -10,32 +10,32 @@ import (
 
 const (
 	// settleTime is how long to wait after each change before making the next one.
-	pause = 10 * time.Second
+	settleTime = 10 * time.Second
 	// maxCPUsPerGroup is roughly how many CPUs one Raft group can use, because it applies writes
 	// sequentially. A leader with more CPUs is busy when it uses most of this number.
-	groupProcessors = 2
+	maxCPUsPerGroup = 2
 	// addGroupUtilization is the CPU utilization of a leader at which the cluster gets another group. Below
 	// rebalanceUtilization, no keyspace moves are started.
-	busyLeader   = 0.75
-	movingLeader = 0.4
+	addGroupUtilization  = 0.75
+	rebalanceUtilization = 0.4
 	// minUtilizationGap is how much lower another member's CPU utilization must be than the leader's.
 	// Otherwise all members are busy, and another leader would not help.
-	idleMember = 0.2
+	minUtilizationGap = 0.2
 	// A group is considered busy only if writes account for a significant share of its leader's CPU usage,
 	// because a leader that is busy with reads gains nothing from another group. A small write takes up to 60
 	// µs of CPU time, so writesPerCPU accounts for up to a quarter of each CPU in use. minWrites is the
 	// floor for members with very little CPU. Both are in writes per second.
-	writesPerProcessor = 4000
-	leastWrites        = 500
+	writesPerCPU = 4000
+	minWrites    = 500
 	// minVoters is the minimum number of voters for adding a group.
-	leastVoters = 3
+	minVoters = 3
 	// Rebalancing starts when the write rates of two groups differ by more than startImbalance of the
 	// average, and continues until they differ by at most stopImbalance. This hysteresis keeps a fluctuating
 	// load from moving keyspaces back and forth.
-	beginUneven, endUneven = 0.4, 0.1
+	startImbalance, stopImbalance = 0.4, 0.1
 	// maxGapFraction limits the write rate of a moved keyspace, as a fraction of the difference between the
 	// two groups. Moving a busier keyspace would only make the target group the busier one.
-	mostOfGap = 0.75
+	maxGapFraction = 0.75
 )
 
 // Decision reasons that callers branch on.
@@ -61,7 +61,7 @@ func IsStep(reason string) bool {
 }
 
 // Next returns the next step, or the reason why there is none.
-func Next(w World) Decision {
+func Next(w State) Decision {
 	switch {
 	case w.MembersMissing:
 		return Decision{Reason: "MembersMissing", Message: "waiting for all members to be ready before changing the Raft groups"}
@@ -69,14 +69,14 @@ func Next(w World) Decision {
 		return Decision{Reason: "ClusterChanging", Message: "waiting for other cluster operations to finish before changing the Raft groups"}
 	case w.Load == nil:
 		return Decision{Reason: ReasonMeasuring, Message: "measuring the load on the Raft group leaders"}
-	case w.Now.Before(w.ChangedAt.Add(pause)):
+	case w.Now.Before(w.ChangedAt.Add(settleTime)):
 		return Decision{Reason: ReasonSettling, Message: "waiting for the load to settle after the last change"}
 	}
-	all := w.byWrites()
-	if d, ok := w.move(all); ok {
+	all := w.groupsByWrites()
+	if d, ok := w.planMove(all); ok {
 		return d
 	}
-	if d, ok := w.add(all); ok {
+	if d, ok := w.planAddGroup(all); ok {
 		return d
 	}
 	if len(all) == 1 {
@@ -86,70 +86,70 @@ func Next(w World) Decision {
 }
 
 // groupLoad is a Raft group with the total write rate of its keyspaces.
-type work struct {
+type groupLoad struct {
 	Group
 	writes float64
 }
 
 // isWriteHeavy reports whether writes account for a significant share of the leader's CPU usage.
-func (g *work) hasWrites() bool {
-	return g.writes >= max(leastWrites, writesPerProcessor*g.LeaderProcessors)
+func (g *groupLoad) isWriteHeavy() bool {
+	return g.writes >= max(minWrites, writesPerCPU*g.LeaderCPUs)
 }
 
 // groupsByWrites returns the groups in ascending order of write rate.
-func (w *World) byWrites() []work {
+func (w *State) groupsByWrites() []groupLoad {
 	writes := map[uint32]float64{}
 	for _, k := range w.Load.Keyspaces {
 		writes[k.Group] += k.Writes
 	}
-	all := make([]work, 0, len(w.Load.Groups))
+	all := make([]groupLoad, 0, len(w.Load.Groups))
 	for _, g := range w.Load.Groups {
-		all = append(all, work{g, g.Fixed + writes[g.ID]})
+		all = append(all, groupLoad{g, g.PinnedWrites + writes[g.ID]})
 	}
-	slices.SortStableFunc(all, func(a, b work) int { return cmp.Compare(a.writes, b.writes) })
+	slices.SortStableFunc(all, func(a, b groupLoad) int { return cmp.Compare(a.writes, b.writes) })
 	return all
 }
 
 // rebalancing reports whether a keyspace was moved or a group was added since the current measurement. The
 // measured CPU usage of the leaders is then stale.
-func (w *World) moving() bool { return !w.ChangedAt.Before(w.Load.At) }
+func (w *State) rebalancing() bool { return !w.ChangedAt.Before(w.Load.At) }
 
 // planMove picks a keyspace to move from the group with the highest write rate to the one with the lowest.
-func (w *World) move(all []work) (d Decision, ok bool) {
-	least, most := all[0], all[len(all)-1]
-	gap, average := most.writes-least.writes, 0.0
+func (w *State) planMove(all []groupLoad) (d Decision, ok bool) {
+	idlest, busiest := all[0], all[len(all)-1]
+	gap, average := busiest.writes-idlest.writes, 0.0
 	for _, g := range all {
 		average += g.writes / float64(len(all))
 	}
-	uneven := endUneven
-	if !w.moving() {
-		if uneven = beginUneven; most.LeaderUse < movingLeader || !most.hasWrites() {
+	threshold := stopImbalance
+	if !w.rebalancing() {
+		if threshold = startImbalance; busiest.LeaderUtilization < rebalanceUtilization || !busiest.isWriteHeavy() {
 			return d, false
 		}
 	}
-	if gap <= uneven*average {
+	if gap <= threshold*average {
 		return d, false
 	}
-	k := w.choose(most.ID, gap)
+	k := w.pickKeyspace(busiest.ID, gap)
 	if k == nil {
 		return d, false
 	}
 	return Decision{
-		Action: MoveKeyspace, Keyspace: k.Name, From: most.ID, To: least.ID, Reason: reasonUneven,
-		Message: fmt.Sprintf("moving keyspace %s from Raft group %d to the less loaded group %d", k.Name, most.ID, least.ID),
+		Action: MoveKeyspace, Keyspace: k.Name, From: busiest.ID, To: idlest.ID, Reason: reasonUneven,
+		Message: fmt.Sprintf("moving keyspace %s from Raft group %d to the less loaded group %d", k.Name, busiest.ID, idlest.ID),
 	}, true
 }
 
 // pickKeyspace returns the keyspace of a group whose move would best close a gap in write rates. It returns
 // nil if no keyspace can be moved or no move would help.
-func (w *World) choose(group uint32, gap float64) (best *Keyspace) {
-	left := func(k *Keyspace) float64 { return math.Abs(gap - 2*k.Writes) }
+func (w *State) pickKeyspace(group uint32, gap float64) (best *Keyspace) {
+	remainingGap := func(k *Keyspace) float64 { return math.Abs(gap - 2*k.Writes) }
 	for i := range w.Load.Keyspaces {
 		k := &w.Load.Keyspaces[i]
-		if k.Group != group || k.Stays || k.Writes == 0 || k.Writes > mostOfGap*gap || k.SizeBytes > w.RoomBytes {
+		if k.Group != group || k.MoveFailed || k.Writes == 0 || k.Writes > maxGapFraction*gap || k.SizeBytes > w.FreeBytes {
 			continue
 		}
-		if best == nil || left(k) < left(best) {
+		if best == nil || remainingGap(k) < remainingGap(best) {
 			best = k
 		}
 	}
@@ -157,22 +157,22 @@ func (w *World) choose(group uint32, gap float64) (best *Keyspace) {
 }
 
 // planAddGroup adds a group if a leader is overloaded and another member has spare CPU.
-func (w *World) add(all []work) (d Decision, ok bool) {
-	most := all[len(all)-1]
+func (w *State) planAddGroup(all []groupLoad) (d Decision, ok bool) {
+	busiest := all[len(all)-1]
 	switch {
-	case w.moving(), len(all) >= min(w.Most, w.Voters), w.Voters < leastVoters:
+	case w.rebalancing(), len(all) >= min(w.MaxGroups, w.Voters), w.Voters < minVoters:
 		return d, false
-	case most.LeaderUse < busyLeader, w.Load.LeastUse > most.LeaderUse-idleMember, !most.hasWrites():
+	case busiest.LeaderUtilization < addGroupUtilization, w.Load.MinUtilization > busiest.LeaderUtilization-minUtilizationGap, !busiest.isWriteHeavy():
 		return d, false
-	case w.choose(most.ID, most.writes) == nil:
+	case w.pickKeyspace(busiest.ID, busiest.writes) == nil:
 		return Decision{Reason: reasonStuck, Message: fmt.Sprintf("the leader of Raft group %d is overloaded, but none of the "+
-			"group's keyspaces can be moved", most.ID)}, true
+			"group's keyspaces can be moved", busiest.ID)}, true
 	case !w.Load.Upgraded:
 		return Decision{Reason: reasonUpgrade, Message: "another Raft group would help, but cannot be added until the upgrade is " +
 			"finished; set spec.update.finishUpgrade"}, true
 	}
 	return Decision{
-		Action: AddGroup, From: most.ID, Reason: reasonBusy,
-		Message: fmt.Sprintf("adding a Raft group because the leader of group %d is overloaded", most.ID),
+		Action: AddGroup, From: busiest.ID, Reason: reasonBusy,
+		Message: fmt.Sprintf("adding a Raft group because the leader of group %d is overloaded", busiest.ID),
 	}, true
 }

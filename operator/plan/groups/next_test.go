@@ -10,9 +10,9 @@ import (
 var noon = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 
 // busy returns a three-member cluster whose only leader is overloaded.
-func busy(change ...func(*World)) World {
-	w := World{Now: noon, Most: 3, Voters: 3, RoomBytes: 1000, Load: &Load{
-		At: noon, Upgraded: true, LeastUse: 0.2, Groups: []Group{{ID: 1, LeaderProcessors: 0.15, LeaderUse: 0.9, Fixed: 10}},
+func busy(change ...func(*State)) State {
+	w := State{Now: noon, MaxGroups: 3, Voters: 3, FreeBytes: 1000, Load: &Load{
+		At: noon, Upgraded: true, MinUtilization: 0.2, Groups: []Group{{ID: 1, LeaderCPUs: 0.15, LeaderUtilization: 0.9, PinnedWrites: 10}},
 		Keyspaces: []Keyspace{{Name: "a", Group: 1, Writes: 600, SizeBytes: 10}, {Name: "b", Group: 1, Writes: 500, SizeBytes: 10}, {Name: "c", Group: 1, Writes: 100, SizeBytes: 10}},
 	}}
 	for _, fn := range change {
@@ -21,17 +21,19 @@ func busy(change ...func(*World)) World {
 	return w
 }
 
-func second(w *World) { w.Load.Groups = append(w.Load.Groups, Group{ID: 2, LeaderUse: 0.2}) }
+func withSecondGroup(w *State) {
+	w.Load.Groups = append(w.Load.Groups, Group{ID: 2, LeaderUtilization: 0.2})
+}
 
 // readHeavy makes the leader use more CPU than its writes account for.
-func reads(w *World) { w.Load.Groups[0].LeaderProcessors = 1.8 }
+func readHeavy(w *State) { w.Load.Groups[0].LeaderCPUs = 1.8 }
 
 func TestNext(t *testing.T) {
-	after := func(d time.Duration) func(*World) {
-		return func(w *World) { w.ChangedAt, w.Now = noon.Add(time.Second), noon.Add(time.Second+d) }
+	after := func(d time.Duration) func(*State) {
+		return func(w *State) { w.ChangedAt, w.Now = noon.Add(time.Second), noon.Add(time.Second+d) }
 	}
-	all := func(change func(*Keyspace)) func(*World) {
-		return func(w *World) {
+	all := func(change func(*Keyspace)) func(*State) {
+		return func(w *State) {
 			for i := range w.Load.Keyspaces {
 				change(&w.Load.Keyspaces[i])
 			}
@@ -39,39 +41,39 @@ func TestNext(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name   string
-		change []func(*World)
+		change []func(*State)
 		want   string
 	}{
 		{"a busy leader", nil, "AddGroup LeaderBusy"},
-		{"a busy leader, and as many groups as allowed", []func(*World){func(w *World) { w.Most = 1 }}, "- Enough"},
-		{"a leader with some work", []func(*World){func(w *World) { w.Load.Groups[0].LeaderUse = 0.74 }}, "- Enough"},
-		{"a leader with many reads", []func(*World){reads}, "- Enough"},
-		{"all members busy", []func(*World){func(w *World) { w.Load.LeastUse = 0.8 }}, "- Enough"},
-		{"one member", []func(*World){func(w *World) { w.Voters = 1 }}, "- Enough"},
-		{"two members", []func(*World){func(w *World) { w.Voters = 2 }}, "- Enough"},
-		{"small members with few writes", []func(*World){all(func(k *Keyspace) { k.Writes /= 10 })}, "- Enough"},
-		{"one keyspace that writes", []func(*World){func(w *World) { w.Load.Keyspaces = w.Load.Keyspaces[:1] }}, "- NothingToMove"},
-		{"only default writes", []func(*World){func(w *World) { w.Load.Keyspaces, w.Load.Groups[0].Fixed = nil, 900 }}, "- NothingToMove"},
-		{"an upgrade that is not finished", []func(*World){func(w *World) { w.Load.Upgraded = false }}, "- UpgradeUnfinished"},
-		{"no room for a second copy", []func(*World){func(w *World) { w.RoomBytes = 9 }}, "- NothingToMove"},
-		{"members that are missing", []func(*World){func(w *World) { w.MembersMissing = true }}, "- MembersMissing"},
-		{"an upgrade, a restore", []func(*World){func(w *World) { w.Changing = true }}, "- ClusterChanging"},
-		{"nothing measured", []func(*World){func(w *World) { w.Load = nil }}, "- Measuring"},
+		{"a busy leader, and as many groups as allowed", []func(*State){func(w *State) { w.MaxGroups = 1 }}, "- Enough"},
+		{"a leader with some work", []func(*State){func(w *State) { w.Load.Groups[0].LeaderUtilization = 0.74 }}, "- Enough"},
+		{"a leader with many reads", []func(*State){readHeavy}, "- Enough"},
+		{"all members busy", []func(*State){func(w *State) { w.Load.MinUtilization = 0.8 }}, "- Enough"},
+		{"one member", []func(*State){func(w *State) { w.Voters = 1 }}, "- Enough"},
+		{"two members", []func(*State){func(w *State) { w.Voters = 2 }}, "- Enough"},
+		{"small members with few writes", []func(*State){all(func(k *Keyspace) { k.Writes /= 10 })}, "- Enough"},
+		{"one keyspace that writes", []func(*State){func(w *State) { w.Load.Keyspaces = w.Load.Keyspaces[:1] }}, "- NothingToMove"},
+		{"only default writes", []func(*State){func(w *State) { w.Load.Keyspaces, w.Load.Groups[0].PinnedWrites = nil, 900 }}, "- NothingToMove"},
+		{"an upgrade that is not finished", []func(*State){func(w *State) { w.Load.Upgraded = false }}, "- UpgradeUnfinished"},
+		{"no room for a second copy", []func(*State){func(w *State) { w.FreeBytes = 9 }}, "- NothingToMove"},
+		{"members that are missing", []func(*State){func(w *State) { w.MembersMissing = true }}, "- MembersMissing"},
+		{"an upgrade, a restore", []func(*State){func(w *State) { w.Changing = true }}, "- ClusterChanging"},
+		{"nothing measured", []func(*State){func(w *State) { w.Load = nil }}, "- Measuring"},
 
-		{"a new group", []func(*World){second, after(pause)}, "MoveKeyspace a 1>2 LoadUneven"},
-		{"a new group a moment ago", []func(*World){second, after(pause - 1)}, "- Settling"},
-		{"a new group, and members that are missing", []func(*World){second, after(pause), func(w *World) { w.MembersMissing = true }}, "- MembersMissing"},
-		{"a new group, and a restore", []func(*World){second, after(pause), func(w *World) { w.Changing = true }}, "- ClusterChanging"},
-		{"a new group, and no room", []func(*World){second, after(pause), func(w *World) { w.RoomBytes = -1 }}, "- Even"},
-		{"a new group, and a keyspace that is too large", []func(*World){second, after(pause), func(w *World) { w.Load.Keyspaces[0].SizeBytes = 1001 }}, "MoveKeyspace b 1>2 LoadUneven"},
-		{"a new group, and a keyspace that could not be moved", []func(*World){second, after(pause), func(w *World) { w.Load.Keyspaces[0].Stays = true }}, "MoveKeyspace b 1>2 LoadUneven"},
-		{"after the first move", []func(*World){second, after(pause), func(w *World) { w.Load.Keyspaces[0].Group = 2 }}, "- Even"},
-		{"two uneven groups with little to do", []func(*World){second, func(w *World) { w.Load.Groups[0].LeaderUse = 0.39 }}, "- Even"},
-		{"two even groups with too much to do, measured before the last move", []func(*World){second, func(w *World) {
-			w.Load.Keyspaces[0].Group, w.ChangedAt, w.Now = 2, noon, noon.Add(pause)
+		{"a new group", []func(*State){withSecondGroup, after(settleTime)}, "MoveKeyspace a 1>2 LoadUneven"},
+		{"a new group a moment ago", []func(*State){withSecondGroup, after(settleTime - 1)}, "- Settling"},
+		{"a new group, and members that are missing", []func(*State){withSecondGroup, after(settleTime), func(w *State) { w.MembersMissing = true }}, "- MembersMissing"},
+		{"a new group, and a restore", []func(*State){withSecondGroup, after(settleTime), func(w *State) { w.Changing = true }}, "- ClusterChanging"},
+		{"a new group, and no room", []func(*State){withSecondGroup, after(settleTime), func(w *State) { w.FreeBytes = -1 }}, "- Even"},
+		{"a new group, and a keyspace that is too large", []func(*State){withSecondGroup, after(settleTime), func(w *State) { w.Load.Keyspaces[0].SizeBytes = 1001 }}, "MoveKeyspace b 1>2 LoadUneven"},
+		{"a new group, and a keyspace that could not be moved", []func(*State){withSecondGroup, after(settleTime), func(w *State) { w.Load.Keyspaces[0].MoveFailed = true }}, "MoveKeyspace b 1>2 LoadUneven"},
+		{"after the first move", []func(*State){withSecondGroup, after(settleTime), func(w *State) { w.Load.Keyspaces[0].Group = 2 }}, "- Even"},
+		{"two uneven groups with little to do", []func(*State){withSecondGroup, func(w *State) { w.Load.Groups[0].LeaderUtilization = 0.39 }}, "- Even"},
+		{"two even groups with too much to do, measured before the last move", []func(*State){withSecondGroup, func(w *State) {
+			w.Load.Keyspaces[0].Group, w.ChangedAt, w.Now = 2, noon, noon.Add(settleTime)
 		}}, "- Even"},
-		{"two uneven groups, and a leader with many reads", []func(*World){second, reads}, "- Even"},
-		{"two even groups with too much to do", []func(*World){second, func(w *World) { w.Load.Keyspaces[0].Group = 2 }}, "AddGroup LeaderBusy"},
+		{"two uneven groups, and a leader with many reads", []func(*State){withSecondGroup, readHeavy}, "- Even"},
+		{"two even groups with too much to do", []func(*State){withSecondGroup, func(w *State) { w.Load.Keyspaces[0].Group = 2 }}, "AddGroup LeaderBusy"},
 	} {
 		if got := render(Next(busy(c.change...))); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
@@ -91,7 +93,7 @@ func render(d Decision) string {
 
 // Any load must be balanced quickly. After that no keyspace may move, even though the load varies slightly
 // between measurements.
-func TestTheGroupsComeToRest(t *testing.T) {
+func TestBalancingConverges(t *testing.T) {
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		w := busy()
@@ -108,7 +110,7 @@ func TestTheGroupsComeToRest(t *testing.T) {
 			}
 			w.Load.At = w.Now
 			for steps := 0; ; steps++ {
-				w.Now = w.Now.Add(pause)
+				w.Now = w.Now.Add(settleTime)
 				d := Next(w)
 				if d.Action == Nothing {
 					break
@@ -118,7 +120,7 @@ func TestTheGroupsComeToRest(t *testing.T) {
 				}
 				last, w.ChangedAt = measurement, w.Now
 				if d.Action == AddGroup {
-					w.Load.Groups = append(w.Load.Groups, Group{ID: uint32(len(w.Load.Groups) + 1), LeaderUse: 0.9})
+					w.Load.Groups = append(w.Load.Groups, Group{ID: uint32(len(w.Load.Groups) + 1), LeaderUtilization: 0.9})
 					continue
 				}
 				for i := range w.Load.Keyspaces {

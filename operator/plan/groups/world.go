@@ -14,16 +14,16 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// World is the observed state that a decision depends on.
-type World struct {
+// State is the observed state that a decision depends on.
+type State struct {
 	Now time.Time
 	// MaxGroups is the maximum number of Raft groups. Voters is the number of voting members.
-	Most, Voters int
+	MaxGroups, Voters int
 	// MembersMissing is true if a member is missing or not ready. Changing is true if an upgrade, restore or
 	// other operation is in progress, or the cluster has a problem.
 	MembersMissing, Changing bool
 	// FreeBytes is how much additional data every member can store.
-	RoomBytes int64
+	FreeBytes int64
 	// Load is the latest measurement, or nil if there has been none since the cluster became steady.
 	Load *Load
 	// ChangedAt is when a group was last added or a keyspace moved, or zero if that has not happened since
@@ -39,7 +39,7 @@ type Load struct {
 	Groups    []Group
 	Keyspaces []Keyspace
 	// MinUtilization is the CPU utilization of the least loaded member, from 0 to 1.
-	LeastUse float64
+	MinUtilization float64
 	// Upgraded is true if the cluster's upgrade is finished.
 	Upgraded bool
 }
@@ -49,9 +49,9 @@ type Group struct {
 	ID uint32
 	// LeaderCPUs is the number of CPUs that the leader used. LeaderUtilization, from 0 to 1, is that number
 	// divided by the CPUs that the leader has and one group can use.
-	LeaderProcessors, LeaderUse float64
+	LeaderCPUs, LeaderUtilization float64
 	// PinnedWrites is the writes per second to the default keyspace, which cannot be moved.
-	Fixed float64
+	PinnedWrites float64
 }
 
 // Keyspace is the measured load of a keyspace other than the default one.
@@ -62,7 +62,7 @@ type Keyspace struct {
 	Writes    float64 // per second
 	SizeBytes int64
 	// MoveFailed is true if an earlier attempt to move the keyspace failed.
-	Stays bool
+	MoveFailed bool
 }
 
 // Action is the kind of a step.
@@ -91,38 +91,38 @@ type Sample struct {
 	At time.Time
 	// Revision is the revision of the default keyspace.
 	Revision int64
-	member.Work
+	member.Load
 }
 
 // Measure computes the load between two samples. It returns nil if the samples are not comparable, because a
 // group changed its leader or a member restarted in between.
 func Measure(before, after Sample) *Load {
 	seconds := after.At.Sub(before.At).Seconds()
-	if seconds <= 0 || len(after.Groups) == 0 || len(after.Processors) == 0 {
+	if seconds <= 0 || len(after.Groups) == 0 || len(after.CPU) == 0 {
 		return nil
 	}
-	l := &Load{At: after.At, LeastUse: 1, Upgraded: after.Upgraded}
+	l := &Load{At: after.At, MinUtilization: 1, Upgraded: after.Upgraded}
 	used := map[member.ID]float64{}
-	for id, now := range after.Processors {
-		then, known := before.Processors[id]
-		if !known || now.Seconds < then.Seconds || now.Count <= 0 {
+	for id, cur := range after.CPU {
+		prev, known := before.CPU[id]
+		if !known || cur.Seconds < prev.Seconds || cur.Count <= 0 {
 			return nil
 		}
-		used[id] = (now.Seconds - then.Seconds) / seconds
-		l.LeastUse = min(l.LeastUse, used[id]/now.Count)
+		used[id] = (cur.Seconds - prev.Seconds) / seconds
+		l.MinUtilization = min(l.MinUtilization, used[id]/cur.Count)
 	}
 	leaders := map[uint32]member.ID{}
 	for _, g := range before.Groups {
 		leaders[g.ID] = g.Leader
 	}
 	for _, g := range after.Groups {
-		processors, known := used[g.Leader]
+		cpus, known := used[g.Leader]
 		if !known || leaders[g.ID] != g.Leader {
 			return nil
 		}
-		next := Group{ID: g.ID, LeaderProcessors: processors, LeaderUse: min(1, processors/min(after.Processors[g.Leader].Count, groupProcessors))}
+		next := Group{ID: g.ID, LeaderCPUs: cpus, LeaderUtilization: min(1, cpus/min(after.CPU[g.Leader].Count, maxCPUsPerGroup))}
 		if g.ID == member.FirstGroup {
-			next.Fixed = max(0, float64(after.Revision-before.Revision)/seconds)
+			next.PinnedWrites = max(0, float64(after.Revision-before.Revision)/seconds)
 		}
 		l.Groups = append(l.Groups, next)
 	}
@@ -132,8 +132,8 @@ func Measure(before, after Sample) *Load {
 	}
 	for _, k := range after.Keyspaces {
 		next := Keyspace{Name: k.Name, Group: k.Group, SizeBytes: k.SizeBytes}
-		if then, known := earlier[k.Name]; known && then.ID == k.ID { // a recreated or restored keyspace skips many revisions
-			next.Writes = max(0, float64(k.Revision-then.Revision)/seconds)
+		if prev, known := earlier[k.Name]; known && prev.ID == k.ID { // a recreated or restored keyspace skips many revisions
+			next.Writes = max(0, float64(k.Revision-prev.Revision)/seconds)
 		}
 		l.Keyspaces = append(l.Keyspaces, next)
 	}

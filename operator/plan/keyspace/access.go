@@ -14,20 +14,20 @@ import (
 // reads the same certificate under its own key names.
 const (
 	keyEndpoint    = "endpoint"
-	keyAuthorities = "ca.crt"
-	keyAuthority   = "ca.key"
+	keyCABundle    = "ca.crt"
+	keyCAKey       = "ca.key"
 	keyCertificate = "tls.crt"
-	keyPrivate     = "tls.key"
+	keyPrivateKey  = "tls.key"
 	// keyTrustedCAs holds the CAs whose client certificates the keyspace accepts, starting with the current
 	// CA.
-	keyTrusted = "trusted-ca.crt"
+	keyTrustedCAs = "trusted-ca.crt"
 	// keyNextCACert and keyNextCAKey hold the CA that will replace the current one.
-	keyNext        = "next-ca.crt"
-	keyNextPrivate = "next-ca.key"
+	keyNextCACert = "next-ca.crt"
+	keyNextCAKey  = "next-ca.key"
 
-	keyHyperShiftAuthorities = "etcd-client-ca.crt"
+	keyHyperShiftCABundle    = "etcd-client-ca.crt"
 	keyHyperShiftCertificate = "etcd-client.crt"
-	keyHyperShiftPrivate     = "etcd-client.key"
+	keyHyperShiftPrivateKey  = "etcd-client.key"
 )
 
 // clientName is the common name of the client certificate. If the tenant enables authentication in the
@@ -35,28 +35,28 @@ const (
 const clientName = "root"
 
 // Credentials is the content of the Secret with which clients connect to a keyspace.
-type Access struct {
+type Credentials struct {
 	// Endpoint is the URL of the keyspace.
 	Endpoint string
 	// ServerCAs is the CA bundle for the members' serving certificates. If client TLS is disabled, it is
 	// empty, and so are all following fields.
-	Members []byte
+	ServerCAs []byte
 	// CA signs client certificates. NextCA replaces it before it expires.
-	Authority, Next pki.Pair
+	CA, NextCA pki.Pair
 	// TrustedCAs is the PEM bundle of all CAs whose client certificates the keyspace accepts.
-	Trusted []byte
+	TrustedCAs []byte
 	// Client is the client certificate with its key.
 	Client pki.Pair
 }
 
 // ReadCredentials parses the Secret data that MergeInto has written.
-func ReadAccess(data map[string][]byte) Access {
-	return Access{
-		Endpoint:  string(data[keyEndpoint]),
-		Authority: pki.Pair{Cert: pki.First(data[keyTrusted]), Key: data[keyAuthority]},
-		Next:      pki.Pair{Cert: data[keyNext], Key: data[keyNextPrivate]},
-		Trusted:   data[keyTrusted],
-		Client:    pki.Pair{Cert: data[keyCertificate], Key: data[keyPrivate]},
+func ReadCredentials(data map[string][]byte) Credentials {
+	return Credentials{
+		Endpoint:   string(data[keyEndpoint]),
+		CA:         pki.Pair{Cert: pki.FirstCert(data[keyTrustedCAs]), Key: data[keyCAKey]},
+		NextCA:     pki.Pair{Cert: data[keyNextCACert], Key: data[keyNextCAKey]},
+		TrustedCAs: data[keyTrustedCAs],
+		Client:     pki.Pair{Cert: data[keyCertificate], Key: data[keyPrivateKey]},
 	}
 }
 
@@ -65,16 +65,16 @@ func ReadAccess(data map[string][]byte) Access {
 //
 // ca.crt starts with the CA that ca.key belongs to, because Kamaji signs with the first CA and trusts all of
 // them.
-func (a Access) Into(data map[string][]byte) map[string][]byte {
-	all := pki.Bundle(a.Authority.Cert, a.Members)
+func (a Credentials) MergeInto(data map[string][]byte) map[string][]byte {
+	all := pki.Bundle(a.CA.Cert, a.ServerCAs)
 	out := maps.Clone(data)
 	if out == nil {
 		out = map[string][]byte{}
 	}
 	for key, value := range map[string][]byte{
-		keyEndpoint: []byte(a.Endpoint), keyAuthorities: all, keyAuthority: a.Authority.Key, keyTrusted: a.Trusted,
-		keyCertificate: a.Client.Cert, keyPrivate: a.Client.Key, keyNext: a.Next.Cert, keyNextPrivate: a.Next.Key,
-		keyHyperShiftAuthorities: all, keyHyperShiftCertificate: a.Client.Cert, keyHyperShiftPrivate: a.Client.Key,
+		keyEndpoint: []byte(a.Endpoint), keyCABundle: all, keyCAKey: a.CA.Key, keyTrustedCAs: a.TrustedCAs,
+		keyCertificate: a.Client.Cert, keyPrivateKey: a.Client.Key, keyNextCACert: a.NextCA.Cert, keyNextCAKey: a.NextCA.Key,
+		keyHyperShiftCABundle: all, keyHyperShiftCertificate: a.Client.Cert, keyHyperShiftPrivateKey: a.Client.Key,
 	} {
 		if len(value) == 0 {
 			delete(out, key)
@@ -86,14 +86,14 @@ func (a Access) Into(data map[string][]byte) map[string][]byte {
 }
 
 // StoredIn reports whether the Secret data already contains these credentials.
-func (a Access) Holds(data map[string][]byte) bool {
-	return maps.EqualFunc(a.Into(data), data, bytes.Equal)
+func (a Credentials) StoredIn(data map[string][]byte) bool {
+	return maps.EqualFunc(a.MergeInto(data), data, bytes.Equal)
 }
 
 // TrustedBy reports whether the Secret holds the key of a CA in the bundle that a keyspace trusts. A
 // certificate alone proves nothing, because every client has a copy.
-func (a Access) TrustedBy(trusted []byte, now time.Time) bool {
-	return usable(a.Authority, now) && pki.SignedBy(a.Authority.Cert, trusted)
+func (a Credentials) TrustedBy(trusted []byte, now time.Time) bool {
+	return canSign(a.CA, now) && pki.SignedBy(a.CA.Cert, trusted)
 }
 
 // Renewed returns the desired credentials of a keyspace. serverCAs is the CA bundle for the members'
@@ -103,31 +103,31 @@ func (a Access) TrustedBy(trusted []byte, now time.Time) bool {
 // the keyspace trusts both CAs, then the client certificate is reissued. The old CA stays trusted until it
 // expires, because clients may have signed their own certificates with it. If there is no usable CA, the
 // Secret was deleted or corrupted, and only the new CA is trusted.
-func (a Access) Renewed(keyspace, endpoint string, members, trusted []byte, l pki.Lifetimes, now time.Time) (Access, error) {
-	a.Endpoint, a.Members = endpoint, members
-	if len(members) == 0 {
-		return Access{Endpoint: endpoint}, nil
+func (a Credentials) Renewed(keyspace, endpoint string, serverCAs, trusted []byte, l pki.Lifetimes, now time.Time) (Credentials, error) {
+	a.Endpoint, a.ServerCAs = endpoint, serverCAs
+	if len(serverCAs) == 0 {
+		return Credentials{Endpoint: endpoint}, nil
 	}
 	var err error
 	switch {
-	case !usable(a.Authority, now):
-		a.Trusted, a.Next = nil, pki.Pair{}
-		a.Authority, err = pki.NewAuthority(keyspace, l.Authority, now)
-	case !usable(a.Next, now) && pki.Due(a.Authority.Cert, now):
-		a.Next, err = pki.NewAuthority(keyspace, l.Authority, now)
-	case !usable(a.Next, now):
-		a.Next = pki.Pair{}
-	case pki.SignedBy(a.Next.Cert, trusted):
-		a.Authority, a.Next = a.Next, pki.Pair{}
+	case !canSign(a.CA, now):
+		a.TrustedCAs, a.NextCA = nil, pki.Pair{}
+		a.CA, err = pki.NewCA(keyspace, l.CA, now)
+	case !canSign(a.NextCA, now) && pki.NeedsRenewal(a.CA.Cert, now):
+		a.NextCA, err = pki.NewCA(keyspace, l.CA, now)
+	case !canSign(a.NextCA, now):
+		a.NextCA = pki.Pair{}
+	case pki.SignedBy(a.NextCA.Cert, trusted):
+		a.CA, a.NextCA = a.NextCA, pki.Pair{}
 	}
 	if err != nil {
 		return a, fmt.Errorf("create the keyspace's CA: %w", err)
 	}
-	a.Trusted = pki.Unexpired(pki.Bundle(a.Authority.Cert, a.Next.Cert, a.Trusted), now)
-	if a.Client.Matches() && pki.SignedBy(a.Client.Cert, a.Authority.Cert) && !pki.Due(a.Client.Cert, now) {
+	a.TrustedCAs = pki.Unexpired(pki.Bundle(a.CA.Cert, a.NextCA.Cert, a.TrustedCAs), now)
+	if a.Client.KeyMatches() && pki.SignedBy(a.Client.Cert, a.CA.Cert) && !pki.NeedsRenewal(a.Client.Cert, now) {
 		return a, nil
 	}
-	a.Client, err = pki.Issue(a.Authority, pki.Request{CommonName: clientName, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, l.Certificate, now)
+	a.Client, err = pki.Issue(a.CA, pki.Request{CommonName: clientName, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, l.Certificate, now)
 	if err != nil {
 		return a, fmt.Errorf("issue the keyspace's client certificate: %w", err)
 	}
@@ -135,6 +135,6 @@ func (a Access) Renewed(keyspace, endpoint string, members, trusted []byte, l pk
 }
 
 // canSign reports whether a pair is a valid CA that can sign certificates.
-func usable(p pki.Pair, now time.Time) bool {
-	return len(p.Cert) <= maxCABytes && p.Matches() && pki.SignedBy(p.Cert, p.Cert) && now.Before(pki.NotAfter(p.Cert))
+func canSign(p pki.Pair, now time.Time) bool {
+	return len(p.Cert) <= maxCABytes && p.KeyMatches() && pki.SignedBy(p.Cert, p.Cert) && now.Before(pki.NotAfter(p.Cert))
 }

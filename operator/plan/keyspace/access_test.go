@@ -11,14 +11,14 @@ import (
 
 var (
 	start     = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
-	lifetimes = pki.Lifetimes{Authority: 900 * time.Hour, Certificate: 90 * time.Hour}
+	lifetimes = pki.Lifetimes{CA: 900 * time.Hour, Certificate: 90 * time.Hour}
 	forClient = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 )
 
 const url = "https://a.x-keyspaces.ns.svc:2379"
 
 // fixture models a keyspace and its Secret as the operator reconciles them.
-type opened struct {
+type fixture struct {
 	t       *testing.T
 	members []byte
 	secret  map[string][]byte
@@ -28,16 +28,16 @@ type opened struct {
 
 // reconcile simulates one reconcile. Between its two writes, the client has the new Secret while the keyspace
 // still has its old settings.
-func (o *opened) look(now time.Time) Access {
+func (o *fixture) reconcile(now time.Time) Credentials {
 	o.t.Helper()
-	a, err := ReadAccess(o.secret).Renewed("a", url, o.members, o.trusted, lifetimes, now)
+	a, err := ReadCredentials(o.secret).Renewed("a", url, o.members, o.trusted, lifetimes, now)
 	if err != nil {
 		o.t.Fatal(err)
 	}
 	begins := len(o.secret) == 0
-	if !a.Holds(o.secret) {
-		o.secret = a.Into(nil)
-		if !begins && !o.opens(a.Client, now) {
+	if !a.StoredIn(o.secret) {
+		o.secret = a.MergeInto(nil)
+		if !begins && !o.accepts(a.Client, now) {
 			o.t.Errorf("after %s, the client has a certificate that the keyspace does not know yet", now.Sub(start))
 		}
 	}
@@ -46,14 +46,14 @@ func (o *opened) look(now time.Time) Access {
 }
 
 // accepts reports whether the keyspace accepts a client certificate.
-func (o *opened) opens(client pki.Pair, now time.Time) bool {
+func (o *fixture) accepts(client pki.Pair, now time.Time) bool {
 	client.CA = o.trusted
-	return pki.Judge(client, nil, forClient, now) == nil
+	return pki.Validate(client, nil, forClient, now) == nil
 }
 
-func authority(t *testing.T, name string) pki.Pair {
+func newCA(t *testing.T, name string) pki.Pair {
 	t.Helper()
-	p, err := pki.NewAuthority(name, 10000*time.Hour, start)
+	p, err := pki.NewCA(name, 10000*time.Hour, start)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,17 +61,17 @@ func authority(t *testing.T, name string) pki.Pair {
 }
 
 func TestTheSecretHasWhatClientsExpect(t *testing.T) {
-	members := authority(t, "members")
-	o := &opened{t: t, members: members.Cert}
-	a := o.look(start)
-	if !o.opens(a.Client, start) {
+	members := newCA(t, "members")
+	o := &fixture{t: t, members: members.Cert}
+	a := o.reconcile(start)
+	if !o.accepts(a.Client, start) {
 		t.Error("the client's certificate does not open the keyspace")
 	}
 	s := o.secret
-	if string(s["endpoint"]) != url || !bytes.Equal(s["ca.crt"], append(bytes.Clone(a.Authority.Cert), members.Cert...)) {
+	if string(s["endpoint"]) != url || !bytes.Equal(s["ca.crt"], append(bytes.Clone(a.CA.Cert), members.Cert...)) {
 		t.Errorf("endpoint %s, ca.crt\n%s", s["endpoint"], s["ca.crt"])
 	}
-	if signer := (pki.Pair{Cert: s["ca.crt"], Key: s["ca.key"]}); !signer.Matches() { // as Kamaji reads it
+	if signer := (pki.Pair{Cert: s["ca.crt"], Key: s["ca.key"]}); !signer.KeyMatches() { // as Kamaji reads it
 		t.Error("ca.key does not belong to the first certificate of ca.crt")
 	}
 	for key, same := range map[string]string{"etcd-client.crt": "tls.crt", "etcd-client.key": "tls.key", "etcd-client-ca.crt": "ca.crt"} {
@@ -79,7 +79,7 @@ func TestTheSecretHasWhatClientsExpect(t *testing.T) {
 			t.Errorf("%s is not %s", key, same)
 		}
 	}
-	if again := o.look(start.Add(time.Hour)); !again.Holds(a.Into(nil)) {
+	if again := o.reconcile(start.Add(time.Hour)); !again.StoredIn(a.MergeInto(nil)) {
 		t.Error("the Secret changes without a reason")
 	}
 }
@@ -87,29 +87,29 @@ func TestTheSecretHasWhatClientsExpect(t *testing.T) {
 // Three kinds of client must always be accepted: one that reloads the Secret immediately, one with a
 // month-old certificate, and one that signs its own certificates.
 func TestCertificatesAreRenewedInTime(t *testing.T) {
-	o := &opened{t: t, members: authority(t, "members").Cert}
-	first := o.look(start)
-	own, err := pki.Issue(first.Authority, pki.Request{CommonName: "own", Usages: forClient}, lifetimes.Authority, start)
+	o := &fixture{t: t, members: newCA(t, "members").Cert}
+	first := o.reconcile(start)
+	own, err := pki.Issue(first.CA, pki.Request{CommonName: "own", Usages: forClient}, lifetimes.CA, start)
 	if err != nil {
 		t.Fatal(err)
 	}
 	authorities, previous := map[string]bool{}, first.Client
-	for at := time.Duration(0); at < 3*lifetimes.Authority; at += 5 * time.Hour {
+	for at := time.Duration(0); at < 3*lifetimes.CA; at += 5 * time.Hour {
 		now := start.Add(at)
-		a := o.look(now)
-		if !o.opens(a.Client, now) {
+		a := o.reconcile(now)
+		if !o.accepts(a.Client, now) {
 			t.Fatalf("after %s, the Secret does not open the keyspace", at)
 		}
-		if !o.opens(previous, now) {
+		if !o.accepts(previous, now) {
 			t.Fatalf("after %s, the certificate of before does not open the keyspace any more", at)
 		}
-		if at < lifetimes.Authority-5*time.Hour && !o.opens(own, now) {
+		if at < lifetimes.CA-5*time.Hour && !o.accepts(own, now) {
 			t.Fatalf("after %s, a certificate that the client has signed does not count any more", at)
 		}
 		if at%(20*time.Hour) == 0 {
 			previous = a.Client
 		}
-		authorities[string(a.Authority.Cert)] = true
+		authorities[string(a.CA.Cert)] = true
 		if n := bytes.Count(o.trusted, []byte("BEGIN")); n > 3 {
 			t.Fatalf("after %s, the keyspace trusts %d authorities", at, n)
 		}
@@ -119,7 +119,7 @@ func TestCertificatesAreRenewedInTime(t *testing.T) {
 	}
 }
 
-func TestADeletedSecretEndsTheOldAuthority(t *testing.T) {
+func TestDeletingTheSecretRevokesTheOldCA(t *testing.T) {
 	for name, damage := range map[string]func(map[string][]byte){
 		"deleted":            func(s map[string][]byte) { clear(s) },
 		"without its key":    func(s map[string][]byte) { delete(s, "ca.key") },
@@ -128,25 +128,25 @@ func TestADeletedSecretEndsTheOldAuthority(t *testing.T) {
 			s["trusted-ca.crt"], s["ca.key"] = s["tls.crt"], s["tls.key"]
 		},
 	} {
-		o := &opened{t: t, members: authority(t, "members").Cert}
-		old := o.look(start).Client
+		o := &fixture{t: t, members: newCA(t, "members").Cert}
+		old := o.reconcile(start).Client
 		damage(o.secret)
-		a, err := ReadAccess(o.secret).Renewed("a", url, o.members, o.trusted, lifetimes, start)
+		a, err := ReadCredentials(o.secret).Renewed("a", url, o.members, o.trusted, lifetimes, start)
 		if err != nil {
 			t.Fatal(err)
 		}
-		o.trusted = a.Trusted
-		if o.opens(old, start) || !o.opens(a.Client, start) {
-			t.Errorf("%s: the old certificate opens the keyspace: %v; the new one: %v", name, o.opens(old, start), o.opens(a.Client, start))
+		o.trusted = a.TrustedCAs
+		if o.accepts(old, start) || !o.accepts(a.Client, start) {
+			t.Errorf("%s: the old certificate opens the keyspace: %v; the new one: %v", name, o.accepts(old, start), o.accepts(a.Client, start))
 		}
 	}
 }
 
 func TestWithoutTLSTheSecretHasTheEndpointOnly(t *testing.T) {
-	o := &opened{t: t, members: authority(t, "members").Cert}
-	o.look(start)
-	a, err := ReadAccess(o.secret).Renewed("a", "http://a:2379", nil, o.trusted, lifetimes, start)
-	if data := a.Into(nil); err != nil || len(data) != 1 || string(data["endpoint"]) != "http://a:2379" || a.Holds(o.secret) {
+	o := &fixture{t: t, members: newCA(t, "members").Cert}
+	o.reconcile(start)
+	a, err := ReadCredentials(o.secret).Renewed("a", "http://a:2379", nil, o.trusted, lifetimes, start)
+	if data := a.MergeInto(nil); err != nil || len(data) != 1 || string(data["endpoint"]) != "http://a:2379" || a.StoredIn(o.secret) {
 		t.Errorf("got %v, %v", data, err)
 	}
 }

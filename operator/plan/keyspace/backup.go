@@ -10,13 +10,13 @@ type Backup struct {
 	Name  string
 	State BackupState
 	// Message describes the backup's progress or failure.
-	Why string
+	Message string
 	// Outdated is true if the keyspace has changed since a complete backup started. CompletedAt is when that
 	// backup finished.
 	Outdated    bool
 	CompletedAt time.Time
 	// LastAttempt is true if the retry limit is reached, so that no further backup is taken automatically.
-	Last bool
+	LastAttempt bool
 }
 
 // BackupState is the progress of a final backup.
@@ -37,8 +37,8 @@ const (
 
 // releaseSecretFirst removes the Secret's finalizer before the object's, because no reconcile would remove it
 // afterwards.
-func (w *World) releaseFirst(d Decision) Decision {
-	if w.SecretHeld && d.Action == DropFinalizer {
+func (w *State) releaseSecretFirst(d Decision) Decision {
+	if w.SecretHasFinalizer && d.Action == RemoveFinalizer {
 		d.Action = ReleaseSecret
 	}
 	return d
@@ -46,8 +46,8 @@ func (w *World) releaseFirst(d Decision) Decision {
 
 // warnOfClusterDeletion adds a caveat to the advice to keep the data with Retain. This object may be the only
 // thing that delays the deletion of the cluster's PVCs.
-func (w *World) warnOfClusterDeletion(d Decision) Decision {
-	if w.ClusterDeleting && w.BackupOwed && d.Reason != ReasonLastBackup {
+func (w *State) warnOfClusterDeletion(d Decision) Decision {
+	if w.ClusterDeleting && w.FinalBackupRequired && d.Reason != ReasonLastBackup {
 		d.Message += "; but the cluster is being deleted too, so Retain keeps the data only if the cluster's volumes are kept: read " +
 			"its Ready condition first"
 	}
@@ -56,9 +56,9 @@ func (w *World) warnOfClusterDeletion(d Decision) Decision {
 
 // planFinalBackup backs up the keyspace before its data is deleted. done is true if the final backup contains
 // all changes, or if none is required.
-func (w *World) lastBackup() (d Decision, done bool) {
-	b := w.LastBackup
-	switch p := w.Present; {
+func (w *State) planFinalBackup() (d Decision, done bool) {
+	b := w.FinalBackup
+	switch p := w.Current; {
 	case b == nil:
 		return d, true
 	case p.Revision == 0:
@@ -81,7 +81,7 @@ func (w *World) lastBackup() (d Decision, done bool) {
 			Message: fmt.Sprintf("Cannot take the final backup, because the namespace is being deleted; set spec.deletionPolicy to "+
 				"Retain to unblock the deletion and keep keyspace %s with its data in the cluster", w.Name),
 		}, false
-	case w.NoAccess:
+	case w.NoCredentials:
 		return Decision{
 			Reason: "NoSecret", Stalled: true,
 			Message: fmt.Sprintf("Cannot delete keyspace %s, because this object has no Secret for the final backup; set "+
@@ -90,10 +90,10 @@ func (w *World) lastBackup() (d Decision, done bool) {
 	case b.State == BackupMissing:
 		return Decision{Action: BackUp, Reason: ReasonLastBackup, Message: fmt.Sprintf("Taking a final backup of keyspace %s before deleting it", w.Name)}, false
 	case b.State == BackupRunning:
-		return Decision{Reason: ReasonLastBackup, Message: fmt.Sprintf("Keyspace %s will be deleted after MetaStoreBackup %s completes: %s", w.Name, b.Name, b.Why)}, false
+		return Decision{Reason: ReasonLastBackup, Message: fmt.Sprintf("Keyspace %s will be deleted after MetaStoreBackup %s completes: %s", w.Name, b.Name, b.Message)}, false
 	case b.State == BackupComplete:
 		next := "stop all clients; another backup starts within ten minutes, or immediately if you delete that MetaStoreBackup"
-		if b.Last {
+		if b.LastAttempt {
 			next = "no further backup will be taken automatically; stop all clients, then delete that MetaStoreBackup"
 		}
 		return Decision{
@@ -105,6 +105,6 @@ func (w *World) lastBackup() (d Decision, done bool) {
 	return Decision{
 		Reason: ReasonLastBackupFailed, Stalled: true,
 		Message: fmt.Sprintf("Cannot delete keyspace %s, because its final backup %s failed: %s; delete that MetaStoreBackup to "+
-			"retry, or set spec.deletionPolicy to Retain to keep the data, or to Delete to delete it without a backup", w.Name, b.Name, b.Why),
+			"retry, or set spec.deletionPolicy to Retain to keep the data, or to Delete to delete it without a backup", w.Name, b.Name, b.Message),
 	}, false
 }

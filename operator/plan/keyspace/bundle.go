@@ -18,13 +18,13 @@ const (
 //
 // If the Secret's bundle is oversized, the only new CAs that the members get are the current and the next
 // one, so rotation continues. CAs that they already trust are kept as long as the Secret contains them.
-func (a Access) ClientCA(present []byte) (bundle []byte, tooLarge bool) {
-	if len(a.Trusted) <= maxBundleBytes {
-		return a.Trusted, false
+func (a Credentials) ClientCA(current []byte) (bundle []byte, tooLarge bool) {
+	if len(a.TrustedCAs) <= maxBundleBytes {
+		return a.TrustedCAs, false
 	}
-	bundle = pki.Bundle(a.Authority.Cert, a.Next.Cert, pki.Intersection(a.Trusted, present))
-	if len(present) <= maxBundleBytes { // otherwise the keyspace predates the limit, and is exempt
+	bundle = pki.Bundle(a.CA.Cert, a.NextCA.Cert, pki.Intersection(a.TrustedCAs, current))
+	if len(current) <= maxBundleBytes { // otherwise the keyspace predates the limit, and is exempt
 		bundle = pki.Truncate(bundle, maxBundleBytes)
 	}
-	return bundle, len(bundle) < len(a.Trusted)
+	return bundle, len(bundle) < len(a.TrustedCAs)
 }

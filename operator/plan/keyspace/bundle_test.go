@@ -18,7 +18,7 @@ func TestOversizedBundleDoesNotStopRotation(t *testing.T) {
 		if size < maxBundleBytes-16<<10 {
 			nameBytes = 5000
 		}
-		added = append(added, authority(t, strings.Repeat("x", nameBytes)).Cert)
+		added = append(added, newCA(t, strings.Repeat("x", nameBytes)).Cert)
 	}
 	all := slices.Concat(added...)
 	for name, c := range map[string]struct {
@@ -29,37 +29,37 @@ func TestOversizedBundleDoesNotStopRotation(t *testing.T) {
 		"added to a full bundle":  {pki.Truncate(all, maxBundleBytes-700), true},
 		"stored before the limit": {all, false},
 	} {
-		o := &opened{t: t, members: authority(t, "members").Cert}
-		first := o.look(start)
-		o.secret[keyTrusted], o.trusted = slices.Concat(first.Trusted, all), slices.Concat(first.Trusted, c.present)
+		o := &fixture{t: t, members: newCA(t, "members").Cert}
+		first := o.reconcile(start)
+		o.secret[keyTrustedCAs], o.trusted = slices.Concat(first.TrustedCAs, all), slices.Concat(first.TrustedCAs, c.present)
 		a := first
-		for at := time.Duration(0); at < lifetimes.Authority; at += 100 * time.Hour {
+		for at := time.Duration(0); at < lifetimes.CA; at += 100 * time.Hour {
 			previous := a.Client
-			a = o.look(start.Add(at))
-			if !o.opens(a.Client, start.Add(at)) || !pki.SignedBy(previous.Cert, o.trusted) {
+			a = o.reconcile(start.Add(at))
+			if !o.accepts(a.Client, start.Add(at)) || !pki.SignedBy(previous.Cert, o.trusted) {
 				t.Fatalf("%s: the client is locked out after %s", name, at)
 			}
 			if _, tooLarge := a.ClientCA(o.trusted); tooLarge != c.tooLarge || tooLarge && len(o.trusted) > maxBundleBytes {
 				t.Fatalf("%s: after %s the members trust %d bytes; too large: %t", name, at, len(o.trusted), tooLarge)
 			}
 		}
-		if bytes.Equal(a.Authority.Cert, first.Authority.Cert) {
+		if bytes.Equal(a.CA.Cert, first.CA.Cert) {
 			t.Errorf("%s: the CA was not rotated", name)
 		}
 		if got := bytes.Contains(o.trusted, added[0]); got != (c.present != nil) {
 			t.Errorf("%s: the first added CA is trusted: %t", name, got)
 		}
 	}
-	if d := Next(World{Present: &member.Keyspace{}, BundleTooLarge: true}); !d.Ready || !strings.HasSuffix(d.Message, "the bundle exceeds 64Ki") {
+	if d := Next(State{Current: &member.Keyspace{}, BundleTooLarge: true}); !d.Ready || !strings.HasSuffix(d.Message, "the bundle exceeds 64Ki") {
 		t.Errorf("got %+v", d)
 	}
 }
 
 func TestOversizedNextCAIsDropped(t *testing.T) {
-	o := &opened{t: t, members: authority(t, "members").Cert}
-	first, huge := o.look(start), authority(t, strings.Repeat("x", maxCABytes))
-	o.secret[keyNext], o.secret[keyNextPrivate] = huge.Cert, huge.Key
-	if o.look(start); !bytes.Equal(o.trusted, first.Trusted) {
+	o := &fixture{t: t, members: newCA(t, "members").Cert}
+	first, huge := o.reconcile(start), newCA(t, strings.Repeat("x", maxCABytes))
+	o.secret[keyNextCACert], o.secret[keyNextCAKey] = huge.Cert, huge.Key
+	if o.reconcile(start); !bytes.Equal(o.trusted, first.TrustedCAs) {
 		t.Errorf("the members trust %d bytes", len(o.trusted))
 	}
 }

@@ -13,7 +13,7 @@ import (
 // The server's default limits for a keyspace. The default quota is the members' quota divided by
 // defaultQuotaDivisor.
 const (
-	defaultQuotaShare        = 4
+	defaultQuotaDivisor      = 4
 	defaultRequestsPerSecond = 2000
 	defaultWatchers          = 10_000
 )
@@ -28,8 +28,8 @@ type Limits struct {
 
 // Apply caps the requested settings at the limits. lowered lists each setting that was capped, with its
 // effective and requested values, and is empty if none was.
-func (l Limits) Apply(asked member.KeyspaceSettings) (gets member.KeyspaceSettings, lowered string) {
-	gets = asked
+func (l Limits) Apply(requested member.KeyspaceSettings) (effective member.KeyspaceSettings, lowered string) {
+	effective = requested
 	var all []string
 	for _, limit := range []struct {
 		name                  string
@@ -37,9 +37,9 @@ func (l Limits) Apply(asked member.KeyspaceSettings) (gets member.KeyspaceSettin
 		maximum, defaultValue int64
 		text                  func(int64) string
 	}{
-		{"quota", &gets.QuotaBytes, l.QuotaBytes, l.MembersQuotaBytes / defaultQuotaShare, bytesText},
-		{"requestsPerSecond", &gets.RequestsPerSecond, l.RequestsPerSecond, defaultRequestsPerSecond, decimal},
-		{"watchers", &gets.Watchers, l.Watchers, defaultWatchers, decimal},
+		{"quota", &effective.QuotaBytes, l.QuotaBytes, l.MembersQuotaBytes / defaultQuotaDivisor, formatBytes},
+		{"requestsPerSecond", &effective.RequestsPerSecond, l.RequestsPerSecond, defaultRequestsPerSecond, formatInt},
+		{"watchers", &effective.Watchers, l.Watchers, defaultWatchers, formatInt},
 	} {
 		switch {
 		case limit.maximum == 0:
@@ -50,9 +50,9 @@ func (l Limits) Apply(asked member.KeyspaceSettings) (gets member.KeyspaceSettin
 			*limit.value = limit.maximum
 		}
 	}
-	return gets, strings.Join(all, ", ")
+	return effective, strings.Join(all, ", ")
 }
 
-func decimal(n int64) string { return strconv.FormatInt(n, 10) }
+func formatInt(n int64) string { return strconv.FormatInt(n, 10) }
 
-func bytesText(n int64) string { return resource.NewQuantity(n, resource.BinarySI).String() }
+func formatBytes(n int64) string { return resource.NewQuantity(n, resource.BinarySI).String() }

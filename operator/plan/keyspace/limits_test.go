@@ -6,7 +6,7 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-func TestTheOwnerOfTheClusterDecidesAboutLimits(t *testing.T) {
+func TestClusterLimitsCapSettings(t *testing.T) {
 	type settings = member.KeyspaceSettings
 	const gib = 1 << 30
 	most := Limits{QuotaBytes: gib, RequestsPerSecond: 500, Watchers: 100, MembersQuotaBytes: 8 * gib}

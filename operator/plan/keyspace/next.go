@@ -3,47 +3,47 @@ package keyspace
 import "fmt"
 
 // Next returns the next step for a MetaStoreKeyspace.
-func Next(w World) Decision {
+func Next(w State) Decision {
 	switch {
 	case w.Deleting:
-		return w.releaseFirst(deleting(&w))
-	case w.DeleteData && !w.Finalizer && !w.NeverServed:
+		return w.releaseSecretFirst(planDeletion(&w))
+	case w.DeleteData && !w.HasFinalizer && !w.NeverServed:
 		return Decision{Action: AddFinalizer, Reason: "DataOwned", Message: "Adding a finalizer, so that the data is deleted with the MetaStoreKeyspace"}
-	case !w.DeleteData && w.Finalizer:
-		return w.releaseFirst(Decision{Action: DropFinalizer, Reason: "DataKept", Message: "Removing the finalizer, so that the data is kept " +
+	case !w.DeleteData && w.HasFinalizer:
+		return w.releaseSecretFirst(Decision{Action: RemoveFinalizer, Reason: "DataKept", Message: "Removing the finalizer, so that the data is kept " +
 			"when the MetaStoreKeyspace is deleted"})
-	case w.Limited != nil && (w.SecretTaken || w.SecretDiffers || w.Refused != nil): // otherwise a tenant could evade new limits by blocking its Secret
-		return Decision{Action: Limit, Reason: "LimitsDiffer", Message: fmt.Sprintf("Updating the limits of keyspace %s", w.Name)}
+	case w.LimitsUpdate != nil && (w.SecretTaken || w.SecretDiffers || w.Rejected != nil): // otherwise a tenant could evade new limits by blocking its Secret
+		return Decision{Action: UpdateLimits, Reason: "LimitsDiffer", Message: fmt.Sprintf("Updating the limits of keyspace %s", w.Name)}
 	case w.SecretAbandoned:
 		return Decision{Action: ReleaseSecret, Reason: "SecretLeftOver", Message: fmt.Sprintf("Removing the finalizer from Secret %s, which "+
 			"belongs to a previous object with this name", w.SecretName)}
 	}
-	hindrances := []*Hindrance{w.Refused, w.Silent}
+	blockers := []*Blocker{w.Rejected, w.Unreachable}
 	if !w.Created { // the members may not be ready for keyspaces
-		hindrances = append(hindrances, w.Unnamed)
+		blockers = append(blockers, w.Unroutable)
 	}
-	for _, h := range hindrances {
+	for _, h := range blockers {
 		if h != nil {
 			return h.wait()
 		}
 	}
-	return serving(&w)
+	return planServing(&w)
 }
 
-func (h *Hindrance) wait() Decision {
-	return Decision{Reason: h.Reason, Message: h.Message, Stalled: h.Input}
+func (h *Blocker) wait() Decision {
+	return Decision{Reason: h.Reason, Message: h.Message, Stalled: h.NeedsUser}
 }
 
 // planServing converges a keyspace that is not being deleted. The Secret is created before the keyspace, so
 // that the keyspace is never open to other clients, and so that a Secret that cannot be created is noticed
 // first.
-func serving(w *World) Decision {
-	switch p := w.Present; {
+func planServing(w *State) Decision {
+	switch p := w.Current; {
 	case w.ContentsUnknown():
 		return Decision{Reason: "ContentsUnknown", Message: fmt.Sprintf("Waiting for the members to report whether keyspace %s contains data", w.Name)}
-	case w.FoundData():
+	case w.HasUnexpectedData():
 		return Decision{
-			Action: Begin, Reason: "DataFound", Warning: true,
+			Action: SkipBootstrap, Reason: "DataFound", Warning: true,
 			Message: fmt.Sprintf("Keyspace %s already contains data, possibly from a previous object with this name; skipping the restore in spec.bootstrap", w.Name),
 		}
 	case w.SecretUntrusted:
@@ -81,60 +81,60 @@ func serving(w *World) Decision {
 			Message: "The keyspace's data differs between members, so its requests are rejected; restore the keyspace, or replace the " +
 				"corrupt member and disarm the alarm",
 		}
-	case !p.Settings.Equal(w.Wanted):
-		return Decision{Action: Change, Reason: "SettingsDiffer", Message: fmt.Sprintf("Updating the settings of keyspace %s", w.Name)}
+	case !p.Settings.Equal(w.Desired):
+		return Decision{Action: Update, Reason: "SettingsDiffer", Message: fmt.Sprintf("Updating the settings of keyspace %s", w.Name)}
 	case p.Full && p.SizeBytes < p.QuotaBytes/10*9: // leave a margin, so that the alarm is not raised again immediately
 		return Decision{Action: Disarm, Reason: "RoomAgain", Message: fmt.Sprintf("Keyspace %s is below its quota again; disarming the NOSPACE alarm", w.Name)}
 	case p.Full:
 		help := "raise spec.quota, or delete data"
-		if w.MostQuota {
+		if w.AtMaxQuota {
 			help = "delete data, or ask the cluster's owner to allow a larger quota in spec.keyspaces.limits"
 		}
 		return Decision{
 			Reason: "Full", Stalled: true,
 			Message: fmt.Sprintf("The keyspace has reached its quota of %d bytes, so puts are rejected; %s", p.QuotaBytes, help),
 		}
-	case w.Unnamed != nil:
-		return w.Unnamed.wait()
-	case w.Awaits != nil:
-		return w.Awaits.wait()
+	case w.Unroutable != nil:
+		return w.Unroutable.wait()
+	case w.PendingRestore != nil:
+		return w.PendingRestore.wait()
 	}
 	message := fmt.Sprintf("Clients can connect to the keyspace with Secret %s", w.SecretName)
 	if w.Lowered != "" {
 		message += "; the cluster's limits cap it at " + w.Lowered
 	}
 	if w.BundleTooLarge {
-		message += fmt.Sprintf("; CAs added to its %s are not trusted, because the bundle exceeds %s", keyTrusted, bytesText(maxBundleBytes))
+		message += fmt.Sprintf("; CAs added to its %s are not trusted, because the bundle exceeds %s", keyTrustedCAs, formatBytes(maxBundleBytes))
 	}
 	return Decision{Ready: true, Reason: "Serving", Message: message}
 }
 
 // planDeletion deletes the data before the finalizer is removed. If the cluster has ever served the object,
 // the data belongs to the object even if the cluster no longer allows its namespace.
-func deleting(w *World) Decision {
+func planDeletion(w *State) Decision {
 	switch {
-	case !w.Finalizer:
+	case !w.HasFinalizer:
 		return Decision{Reason: "Deleting", Message: "The MetaStoreKeyspace is being deleted"}
 	case w.NeverServed:
-		return Decision{Action: DropFinalizer, Reason: "NeverServed", Message: "No cluster has served this MetaStoreKeyspace, so there is no data to delete"}
+		return Decision{Action: RemoveFinalizer, Reason: "NeverServed", Message: "No cluster has served this MetaStoreKeyspace, so there is no data to delete"}
 	case !w.DeleteData:
-		return Decision{Action: DropFinalizer, Reason: "DataKept", Message: fmt.Sprintf("Keeping keyspace %s and its data in the cluster", w.Name)}
-	case w.ClusterGone && w.BackupOwed:
+		return Decision{Action: RemoveFinalizer, Reason: "DataKept", Message: fmt.Sprintf("Keeping keyspace %s and its data in the cluster", w.Name)}
+	case w.ClusterGone && w.FinalBackupRequired:
 		return Decision{
 			Reason: "ClusterMissing", Stalled: true,
 			Message: fmt.Sprintf("Keyspace %s has no final backup, because its cluster no longer exists; recreate the cluster on its "+
 				"PVCs to take the backup, or set spec.deletionPolicy to Retain to delete this object without one", w.Name),
 		}
 	case w.ClusterGone:
-		return Decision{Action: DropFinalizer, Reason: "ClusterGone", Message: "No cluster holds the keyspace, so there is no data to delete"}
-	case w.Silent != nil:
-		return w.warnOfClusterDeletion(Decision{Reason: w.Silent.Reason, Message: w.Silent.Message + "; to delete this object and keep the data, set " +
+		return Decision{Action: RemoveFinalizer, Reason: "ClusterGone", Message: "No cluster holds the keyspace, so there is no data to delete"}
+	case w.Unreachable != nil:
+		return w.warnOfClusterDeletion(Decision{Reason: w.Unreachable.Reason, Message: w.Unreachable.Message + "; to delete this object and keep the data, set " +
 			"spec.deletionPolicy to Retain"})
-	case w.Present != nil:
-		if d, done := w.lastBackup(); !done {
+	case w.Current != nil:
+		if d, done := w.planFinalBackup(); !done {
 			return w.warnOfClusterDeletion(d)
 		}
 		return Decision{Action: Delete, Reason: "Deleting", Message: fmt.Sprintf("Deleting keyspace %s and its data", w.Name)}
 	}
-	return Decision{Action: DropFinalizer, Reason: "DataDeleted", Message: fmt.Sprintf("Keyspace %s no longer exists in the cluster", w.Name)}
+	return Decision{Action: RemoveFinalizer, Reason: "DataDeleted", Message: fmt.Sprintf("Keyspace %s no longer exists in the cluster", w.Name)}
 }

@@ -8,28 +8,28 @@ package keyspace
 import "metastore.io/metastore/operator/member"
 
 // State is the observed state from which Next decides.
-type World struct {
+type State struct {
 	// Name is the keyspace's name in the cluster. It is unique to the object's namespace and name.
 	Name string
 	// SecretName is the name of the Secret with the keyspace's credentials.
 	SecretName string
 	// FinalBackup must complete before the data is deleted. It is nil if no final backup is required.
-	LastBackup *Backup
+	FinalBackup *Backup
 	// FinalBackupRequired is true if the spec asks for a final backup, and clients may have written data.
-	BackupOwed bool
+	FinalBackupRequired bool
 	// NamespaceDeleting is true if the object's namespace is being deleted, so that no backup can be created
 	// in it. It is observed only while the final backup is outstanding.
 	NamespaceDeleting bool
 	// NoCredentials is true if the object has no Secret for the keyspace, so that no final backup can be
 	// taken.
-	NoAccess bool
+	NoCredentials bool
 	// SecretHasFinalizer is true if the Secret still has the finalizer that keeps it for the final backup,
 	// and may no longer be needed.
-	SecretHeld bool
+	SecretHasFinalizer bool
 	// DeleteData is true if the data should be deleted with the object, and HasFinalizer if the object has
 	// the finalizer for that.
-	DeleteData, Finalizer bool
-	Deleting              bool
+	DeleteData, HasFinalizer bool
+	Deleting                 bool
 	// Created is true if the keyspace has existed in the cluster before.
 	Created bool
 
@@ -43,18 +43,18 @@ type World struct {
 	NeverServed bool
 	// Unreachable, if not nil, is why the members cannot be queried now. The following fields are valid only
 	// if it is nil.
-	Silent *Hindrance
+	Unreachable *Blocker
 	// Rejected, if not nil, is why the cluster does not serve this object.
-	Refused *Hindrance
+	Rejected *Blocker
 	// Unroutable, if not nil, is why clients cannot reach the keyspace by its DNS name.
-	Unnamed *Hindrance
+	Unroutable *Blocker
 	// PendingRestore describes the progress of the bootstrap restore. It is nil if there is no such restore,
 	// or if it has completed. Until then, SecretName is the restore's Secret, and clients have none.
-	Awaits *Hindrance
+	PendingRestore *Blocker
 	// Loading is true if the bootstrap restore has started its Job and has not failed.
 	Loading bool
 	// Current is the keyspace as the members report it, or nil if it does not exist.
-	Present *member.Keyspace
+	Current *member.Keyspace
 	// Recoverable is true if the cluster has a soft-deleted keyspace with this name.
 	Recoverable bool
 	// BundleTooLarge is true if Desired omits some of the Secret's CAs, because the bundle exceeds the size
@@ -62,13 +62,13 @@ type World struct {
 	BundleTooLarge bool
 	// Desired holds the settings that the keyspace should have. Lowered lists the settings that the cluster's
 	// limits have capped, and is empty if there are none.
-	Wanted  member.KeyspaceSettings
+	Desired member.KeyspaceSettings
 	Lowered string
 	// LimitsUpdate combines the limits of Desired with the client CA of Current. It is nil if the keyspace
 	// already has these limits.
-	Limited *member.KeyspaceSettings
+	LimitsUpdate *member.KeyspaceSettings
 	// AtMaxQuota is true if Desired has the largest quota that the cluster allows.
-	MostQuota bool
+	AtMaxQuota bool
 	// SecretTaken is true if a Secret with this name exists and does not belong to this object.
 	SecretTaken bool
 	// SecretUntrusted narrows SecretTaken: the Secret was written for this keyspace, which no longer trusts its CA.
@@ -83,23 +83,23 @@ type World struct {
 // HasUnexpectedData reports whether a keyspace that waits for its bootstrap restore already contains data.
 // Such data comes from a previous object with this name, or was written during the wait, and the restore must
 // not replace it.
-func (w *World) FoundData() bool { return w.expectsNoData() && w.Present.Keys > 0 }
+func (w *State) HasUnexpectedData() bool { return w.expectsNoData() && w.Current.Keys > 0 }
 
 // ContentsUnknown reports whether the members cannot tell yet if there is unexpected data. This is the case
 // while the keyspace is being created, moved or imported.
-func (w *World) ContentsUnknown() bool { return w.expectsNoData() && w.Present.Revision == 0 }
+func (w *State) ContentsUnknown() bool { return w.expectsNoData() && w.Current.Revision == 0 }
 
 // expectsNoData reports whether the keyspace waits for a bootstrap restore that cannot have written to it
 // yet.
-func (w *World) expectsNoData() bool {
-	return w.Awaits != nil && w.Present != nil && (!w.Created || !w.Loading)
+func (w *State) expectsNoData() bool {
+	return w.PendingRestore != nil && w.Current != nil && (!w.Created || !w.Loading)
 }
 
 // Blocker is a reason why reconciliation cannot make progress now.
-type Hindrance struct {
+type Blocker struct {
 	Reason, Message string
 	// NeedsUser is true if only the user can resolve the blocker.
-	Input bool
+	NeedsUser bool
 }
 
 // Action is a step that the controller takes. Each is a single idempotent API call. The values appear in
@@ -111,18 +111,18 @@ const (
 	Nothing Action = ""
 	// AddFinalizer delays the deletion of the object until its data is deleted, and RemoveFinalizer allows
 	// the deletion to complete.
-	AddFinalizer  Action = "AddFinalizer"
-	DropFinalizer Action = "DropFinalizer"
-	WriteSecret   Action = "WriteSecret"
-	Create        Action = "CreateKeyspace"
-	Change        Action = "ChangeKeyspace"
+	AddFinalizer    Action = "AddFinalizer"
+	RemoveFinalizer Action = "DropFinalizer"
+	WriteSecret     Action = "WriteSecret"
+	Create          Action = "CreateKeyspace"
+	Update          Action = "ChangeKeyspace"
 	// UpdateLimits changes only the limits, and leaves the client CA unchanged.
-	Limit Action = "LimitKeyspace"
+	UpdateLimits Action = "LimitKeyspace"
 	// Disarm clears the NOSPACE alarm, so that the keyspace accepts puts again.
 	Disarm Action = "DisarmKeyspace"
 	Delete Action = "DeleteKeyspace"
 	// SkipBootstrap marks the keyspace as bootstrapped without running its restore.
-	Begin Action = "BeginKeyspace"
+	SkipBootstrap Action = "BeginKeyspace"
 	// BackUp creates State.FinalBackup.
 	BackUp Action = "BackUpKeyspace"
 	// ReleaseSecret removes the finalizer that keeps the Secret for the final backup.

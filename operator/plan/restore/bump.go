@@ -17,7 +17,7 @@ const (
 // not fit into a termination message. A bump above the highest current revision is enough for any backup, and
 // also for keyspaces that the backup lacks. That bound is too coarse to reject a restore, so the bump is
 // raised instead. Clients cannot tell the difference, because all earlier revisions count as compacted.
-func (w *World) inPlaceBump(lead int64) int64 {
+func (w *State) inPlaceBump(lead int64) int64 {
 	if w.Cluster.KeyspaceRevision == 0 {
 		return w.Bump
 	}

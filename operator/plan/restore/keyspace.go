@@ -8,35 +8,35 @@ import "metastore.io/metastore/api/v1alpha1"
 // The restore is recorded on the MetaStoreKeyspace before it completes. The record keeps a recreated
 // MetaStoreRestore from running again, and opens a keyspace that is bootstrapped from this restore to its
 // clients.
-func (w *World) restoreKeyspace() Decision {
+func (w *State) restoreKeyspace() Decision {
 	const step = v1alpha1.RestoreStepLoad
-	switch j, begun := w.Jobs[Load]; {
-	case !begun:
+	switch j, started := w.Jobs[Load]; {
+	case !started:
 		if d := w.keyspacePrecondition(); d != nil {
 			return *d
 		}
-	case w.Keyspace != nil && w.Keyspace.IsNew && !j.Terminating:
-		d := act(StopJob, step, "KeyspaceChanged", "The MetaStoreKeyspace was recreated; restarting the restore")
+	case w.Keyspace != nil && w.Keyspace.Recreated && !j.Terminating:
+		d := decision(StopJob, step, "KeyspaceChanged", "The MetaStoreKeyspace was recreated; restarting the restore")
 		d.Task = Load
 		return d
 	case j.Terminating:
 		return w.wait(step, w.Limits.StopTimeout, "JobStopping", "Waiting for the previous restore Job to stop")
 	}
-	loaded, d := w.job(Load, step, "Loading the backup into the keyspace")
+	loaded, d := w.runJob(Load, step, "Loading the backup into the keyspace")
 	switch {
 	case d != nil:
 		return *d
 	case loaded.Failure != nil:
 		return failed(step, *loaded.Failure)
-	case w.Keyspace != nil && !w.Keyspace.Noted:
-		return act(NoteDone, step, "Loaded", "The keyspace was restored from the backup")
+	case w.Keyspace != nil && !w.Keyspace.RestoreRecorded:
+		return decision(RecordRestore, step, "Loaded", "The keyspace was restored from the backup")
 	}
 	return Decision{Step: step, Outcome: Complete, Reason: "Restored", Message: "The keyspace was restored from the backup"}
 }
 
 // keyspacePrecondition returns the wait or failure that keeps the Job from starting, or nil if the Job can
 // start.
-func (w *World) keyspacePrecondition() *Decision {
+func (w *State) keyspacePrecondition() *Decision {
 	const step = v1alpha1.RestoreStepPrepare
 	k := w.Keyspace
 	var d Decision
@@ -45,17 +45,17 @@ func (w *World) keyspacePrecondition() *Decision {
 		d = w.wait(step, w.Limits.MissingTimeout, "KeyspaceMissing", "Waiting for the MetaStoreKeyspace to be created")
 	case k.Deleting:
 		d = w.wait(step, w.Limits.MissingTimeout, "KeyspaceDeleting", "The MetaStoreKeyspace is being deleted")
-	case w.CarriedOut && k.Awaits:
+	case w.AlreadyApplied && k.BootstrapsFromRestore:
 		d = failed(step, Failure{"CarriedOut", "The keyspace is already bootstrapped and keeps its data; to discard all writes " +
 			"since then, create a restore with another name and set spec.confirmKeyspaceName"})
-	case w.CarriedOut:
+	case w.AlreadyApplied:
 		d = failed(step, Failure{"CarriedOut", "A restore with this name and source has already replaced the keyspace's data, and " +
 			"is not repeated; to discard all writes since then, create a restore with another name"})
-	case !k.Awaits && !w.Confirmed:
+	case !k.BootstrapsFromRestore && !w.Confirmed:
 		d = failed(step, Failure{"NotConfirmed", "The keyspace is not bootstrapped from this restore, so its data would be lost; to " +
 			"replace the data, create a restore with the keyspace's name in spec.confirmKeyspaceName"})
-	case w.Missing != nil:
-		d = w.wait(step, w.Limits.MissingTimeout, w.Missing.Reason, "%s", w.Missing.Message)
+	case w.MissingInput != nil:
+		d = w.wait(step, w.Limits.MissingTimeout, w.MissingInput.Reason, "%s", w.MissingInput.Message)
 	case !k.Usable:
 		d = w.wait(step, w.Limits.MissingTimeout, "KeyspaceNotReady", "The keyspace cannot be restored yet: %s", k.Message)
 	default:

@@ -10,7 +10,7 @@ import (
 )
 
 // Next returns the next step for a MetaStoreRestore.
-func Next(w World) Decision {
+func Next(w State) Decision {
 	switch {
 	case w.Finished:
 		return w.cleanUp()
@@ -19,7 +19,7 @@ func Next(w World) Decision {
 	case w.Deleting:
 		return w.abandon()
 	case !w.HasFinalizer:
-		return act(Hold, v1alpha1.RestoreStepPrepare, "Begun", "Starting the restore")
+		return decision(AddFinalizer, v1alpha1.RestoreStepPrepare, "Begun", "Starting the restore")
 	case w.Mode == v1alpha1.RestoreForceNewCluster:
 		return w.forceNewCluster()
 	case w.Mode == v1alpha1.RestoreKeyspace:
@@ -29,24 +29,24 @@ func Next(w World) Decision {
 }
 
 // proceed returns the next step of a cluster restore, based on the phase in the marker.
-func (w *World) proceed() Decision {
-	_, filling := w.Jobs[Fill]
+func (w *State) proceed() Decision {
+	_, filling := w.Jobs[RestoreVolume]
 	switch {
-	case w.Mark == nil && filling:
+	case w.Marker == nil && filling:
 		return failed(v1alpha1.RestoreStepFill, Failure{"MarkLost", "The first member's PVC, or its restore annotation, was deleted during the restore"})
-	case w.Mark == nil:
+	case w.Marker == nil:
 		return w.prepare()
 	case w.Cluster == nil:
 		return w.wait(v1alpha1.RestoreStepPrepare, w.Limits.MissingTimeout, "ClusterMissing", "The MetaStoreCluster was deleted; the restore "+
 			"continues when it is recreated")
 	case w.Cluster.Paused:
 		return w.wait(w.Step, 0, "Paused", "Waiting for the cluster to be unpaused")
-	case w.Mark.Undo != nil:
+	case w.Marker.Undo != nil:
 		return w.undo()
 	}
-	switch w.Mark.Phase {
+	switch w.Marker.Phase {
 	case plan.RestoreStopped:
-		return w.fill()
+		return w.restoreVolume()
 	case plan.RestoreStarting:
 		return w.awaitServing()
 	case plan.RestoreServing:
@@ -56,18 +56,18 @@ func (w *World) proceed() Decision {
 }
 
 // prepare returns the steps that precede any change to the cluster.
-func (w *World) prepare() Decision {
+func (w *State) prepare() Decision {
 	if d := w.precondition(); d != nil {
 		return *d
 	}
-	verified, d := w.job(Verify, v1alpha1.RestoreStepVerify, "Verifying the backup")
+	verified, d := w.runJob(Verify, v1alpha1.RestoreStepVerify, "Verifying the backup")
 	switch {
 	case d != nil:
 		return *d
 	case verified.Failure != nil:
 		return failed(v1alpha1.RestoreStepVerify, *verified.Failure)
 	case w.Mode == v1alpha1.RestoreNewCluster:
-		out := act(MakeClaim, v1alpha1.RestoreStepFill, "Verified", "The backup passed verification; creating the first member's PVC")
+		out := decision(CreatePVC, v1alpha1.RestoreStepFill, "Verified", "The backup passed verification; creating the first member's PVC")
 		out.Phase = plan.RestoreStopped
 		return out
 	}
@@ -75,7 +75,7 @@ func (w *World) prepare() Decision {
 }
 
 // prepareInPlace checks that no revision will go backwards, backs up the cluster, and stops the members.
-func (w *World) prepareInPlace(verified Job) Decision {
+func (w *State) prepareInPlace(verified Job) Decision {
 	const step = v1alpha1.RestoreStepStop
 	c := w.Cluster
 	lead := c.Revision - verified.Revision
@@ -90,16 +90,16 @@ func (w *World) prepareInPlace(verified Job) Decision {
 			return *d
 		}
 	}
-	if c.KeyspacesUnknown != "" && c.Available { // a broken cluster must remain restorable, so the wait is bounded
-		d := w.wait(step, w.Limits.MissingTimeout, "KeyspacesUnknown", "Waiting for the members to report the revisions of their keyspaces: %s", c.KeyspacesUnknown)
+	if c.KeyspaceRevisionError != "" && c.Available { // a broken cluster must remain restorable, so the wait is bounded
+		d := w.wait(step, w.Limits.MissingTimeout, "KeyspacesUnknown", "Waiting for the members to report the revisions of their keyspaces: %s", c.KeyspaceRevisionError)
 		if !d.Overdue(w.Now) {
 			return d
 		}
 	}
-	out := act(MakeClaim, step, "Verified", "The backup passed verification; stopping the members")
+	out := decision(CreatePVC, step, "Verified", "The backup passed verification; stopping the members")
 	out.Phase = plan.RestoreStopping
-	if w.Claim {
-		out.Action = MarkClaim
+	if w.PVCExists {
+		out.Action = WriteMarker
 	}
 	if bump > w.Bump {
 		out.Bump = bump
@@ -108,15 +108,15 @@ func (w *World) prepareInPlace(verified Job) Decision {
 	if bump < c.KeyspaceRevision {
 		out.Message += "; the highest keyspace revision exceeds the limit of the bump, and may go backwards"
 	}
-	if c.KeyspacesUnknown != "" {
-		out.Message += "; keyspace revisions were read only from the MetaStoreKeyspaces: " + c.KeyspacesUnknown
+	if c.KeyspaceRevisionError != "" {
+		out.Message += "; keyspace revisions were read only from the MetaStoreKeyspaces: " + c.KeyspaceRevisionError
 	}
 	return out
 }
 
 // precondition returns the wait or failure that keeps the restore from starting, or nil if the restore can
 // start.
-func (w *World) precondition() *Decision {
+func (w *State) precondition() *Decision {
 	const step = v1alpha1.RestoreStepPrepare
 	c := w.Cluster
 	wait := func(limit time.Duration, reason, message string) *Decision {
@@ -135,55 +135,55 @@ func (w *World) precondition() *Decision {
 	case w.Mode == v1alpha1.RestoreNewCluster && c.BootstrapRestore != w.Name:
 		return fail("ClusterNotWaiting", "The cluster does not reference this restore in spec.bootstrap.restore; create a new "+
 			"cluster that does, or use mode InPlace")
-	case w.Mode == v1alpha1.RestoreNewCluster && c.ClaimsEnding && !c.HasServed:
+	case w.Mode == v1alpha1.RestoreNewCluster && c.PVCsTerminating && !c.HasServed:
 		return wait(w.Limits.MissingTimeout, "EarlierCluster", "Waiting for the PVCs of a previous cluster with this name to be deleted")
-	case w.Mode == v1alpha1.RestoreNewCluster && w.CarriedOut:
+	case w.Mode == v1alpha1.RestoreNewCluster && w.AlreadyApplied:
 		return fail("CarriedOut", "A restore with this name and source has already bootstrapped the cluster, and is not repeated: "+
 			"the cluster continues with its volumes; to discard all writes since then, use mode InPlace")
 	case w.Mode == v1alpha1.RestoreNewCluster && c.HasServed:
 		return fail("ClusterHasData", "The cluster is already bootstrapped; use mode InPlace")
-	case w.Mode == v1alpha1.RestoreNewCluster && c.Unreported:
+	case w.Mode == v1alpha1.RestoreNewCluster && c.HasUnadoptedData:
 		return fail("ClusterHasData", "PVCs of a previous cluster with this name exist; the cluster's Ready condition explains how "+
 			"to reuse them; delete them only if their data is not needed")
-	case w.CarriedOut:
+	case w.AlreadyApplied:
 		return fail("CarriedOut", "A restore with this name and source has already replaced the cluster's data, and is not "+
 			"repeated; to discard all writes since then, create a restore with another name")
-	case w.OtherMark != "":
-		return wait(0, "OtherRestore", "Waiting for restore "+w.OtherMark+" of the same cluster to finish")
-	case w.Mode == v1alpha1.RestoreInPlace && c.BootstrapRestore != "" && !c.HasServed && !w.Claim: // GitOps applies old restores along with the new one
+	case w.OtherRestore != "":
+		return wait(0, "OtherRestore", "Waiting for restore "+w.OtherRestore+" of the same cluster to finish")
+	case w.Mode == v1alpha1.RestoreInPlace && c.BootstrapRestore != "" && !c.HasServed && !w.PVCExists: // GitOps applies old restores along with the new one
 		return wait(w.Limits.MissingTimeout, "OtherRestore", "Waiting for the cluster to be bootstrapped by restore "+c.BootstrapRestore+", which spec.bootstrap references; if that "+
 			"restore is gone or has failed, recreate it with mode NewCluster and the backup that you want")
-	case w.Mode == v1alpha1.RestoreNewCluster && w.Claim:
+	case w.Mode == v1alpha1.RestoreNewCluster && w.PVCExists:
 		return fail("ClusterHasData", "The first member's PVC already exists; delete it if its data is not needed, or use mode InPlace")
 	case c.Paused:
 		return wait(0, "Paused", "Waiting for the cluster to be unpaused")
 	case c.Hibernated && w.Mode == v1alpha1.RestoreInPlace:
 		return wait(0, "Hibernated", "The cluster is hibernated; set its spec.hibernated to false")
-	case c.Invalid != "": // the restored member would not get the settings that it needs
-		return wait(0, plan.ReasonConfigInvalid, "The cluster's spec is invalid: "+c.Invalid)
-	case w.Mode == v1alpha1.RestoreInPlace && c.Unreported && !c.DataLost:
-		return wait(w.Limits.ServeTimeout, "ClusterUnknown", w.unknownCluster()+"; to restore anyway, remove the annotation "+plan.AnnotationCluster+" from the PVCs")
-	case w.ClaimEnding:
+	case c.SpecError != "": // the restored member would not get the settings that it needs
+		return wait(0, plan.ReasonConfigInvalid, "The cluster's spec is invalid: "+c.SpecError)
+	case w.Mode == v1alpha1.RestoreInPlace && c.HasUnadoptedData && !c.DataLost:
+		return wait(w.Limits.ServeTimeout, "ClusterUnknown", w.unknownClusterMessage()+"; to restore anyway, remove the annotation "+plan.AnnotationCluster+" from the PVCs")
+	case w.PVCTerminating:
 		return wait(w.Limits.MissingTimeout, "ClaimDeleted", "The first member's PVC was deleted, and its data will be lost when "+
 			"its pod terminates; if the data is not needed, delete that pod, and the restore starts on a new volume")
-	case w.Missing != nil:
-		return wait(w.Limits.MissingTimeout, w.Missing.Reason, w.Missing.Message)
+	case w.MissingInput != nil:
+		return wait(w.Limits.MissingTimeout, w.MissingInput.Reason, w.MissingInput.Message)
 	}
 	return nil
 }
 
 // unknownClusterMessage explains why the data of a recreated MetaStoreCluster must not be replaced yet.
-func (w *World) unknownCluster() string {
+func (w *State) unknownClusterMessage() string {
 	return "The MetaStoreCluster was recreated, and its volumes contain data; waiting until it serves, or until the data is known to be lost: " + w.Cluster.Message
 }
 
 // preRestoreBackup backs up the current data. It returns nil once that backup is complete.
-func (w *World) preRestoreBackup() *Decision {
+func (w *State) preRestoreBackup() *Decision {
 	const step = v1alpha1.RestoreStepBackup
 	var d Decision
 	switch {
 	case w.Backup == nil:
-		d = act(StartBackup, step, "Verified", "The backup passed verification; backing up the cluster before replacing its data")
+		d = decision(StartBackup, step, "Verified", "The backup passed verification; backing up the cluster before replacing its data")
 	case w.Backup.Failure != nil:
 		d = failed(step, Failure{"PreRestoreBackupFailed", "The pre-restore backup failed, so nothing was changed: " + w.Backup.Failure.Message})
 	case !w.Backup.Complete:
@@ -195,27 +195,27 @@ func (w *World) preRestoreBackup() *Decision {
 }
 
 // restoreVolume writes the backup to the first member's volume. All members have stopped at this point.
-func (w *World) fill() Decision {
+func (w *State) restoreVolume() Decision {
 	const step = v1alpha1.RestoreStepFill
-	filled, d := w.job(Fill, step, "Restoring the backup to the first member's volume")
+	filled, d := w.runJob(RestoreVolume, step, "Restoring the backup to the first member's volume")
 	switch {
-	case d != nil && d.Action == StartJob && w.Missing != nil: // an input was deleted after the verification
-		if d := w.wait(step, w.Limits.StartTimeout, w.Missing.Reason, "%s", w.Missing.Message); !d.Overdue(w.Now) {
+	case d != nil && d.Action == StartJob && w.MissingInput != nil: // an input was deleted after the verification
+		if d := w.wait(step, w.Limits.StartTimeout, w.MissingInput.Reason, "%s", w.MissingInput.Message); !d.Overdue(w.Now) {
 			return d
 		}
-		return w.startUndo(step, *w.Missing)
-	case d != nil && d.Reason == jobHindered && d.Overdue(w.Now):
-		return w.startUndo(step, Failure{jobHindered, fmt.Sprintf("%s; gave up after %s; the volume with the backups must be "+
+		return w.startUndo(step, *w.MissingInput)
+	case d != nil && d.Reason == reasonJobBlocked && d.Overdue(w.Now):
+		return w.startUndo(step, Failure{reasonJobBlocked, fmt.Sprintf("%s; gave up after %s; the volume with the backups must be "+
 			"reachable from the first member's node", d.Message, w.Limits.StartTimeout)})
 	case d != nil:
 		return *d
 	case filled.Failure != nil:
 		return w.startUndo(step, *filled.Failure)
-	case filled.Revision <= w.Mark.RevisionBefore:
+	case filled.Revision <= w.Marker.RevisionBefore:
 		return w.startUndo(step, Failure{"RevisionBehind", fmt.Sprintf("The restored revision is %d, but the cluster was at "+
-			"revision %d; use a larger revisionBump", filled.Revision, w.Mark.RevisionBefore)})
+			"revision %d; use a larger revisionBump", filled.Revision, w.Marker.RevisionBefore)})
 	}
-	out := act(MarkClaim, v1alpha1.RestoreStepStart, "Filled", "The first member's volume is restored; starting the member")
+	out := decision(WriteMarker, v1alpha1.RestoreStepStart, "Filled", "The first member's volume is restored; starting the member")
 	out.Phase = plan.RestoreStarting
 	return out
 }
@@ -223,27 +223,27 @@ func (w *World) fill() Decision {
 // awaitServing waits for the restored member to serve. On timeout the restore is rolled back, unless clients
 // may have written to the restored data, perhaps while the operator was down. Only the user may discard such
 // writes. While there is no pod that could serve, the operator cannot tell whether there were any.
-func (w *World) awaitServing() Decision {
+func (w *State) awaitServing() Decision {
 	const step = v1alpha1.RestoreStepStart
-	if w.Cluster.SeedServed && !w.Mark.Served {
-		return act(MarkServed, step, "MemberServed", "The restored member has started serving")
+	if w.Cluster.SeedServed && !w.Marker.Served {
+		return decision(MarkServed, step, "MemberServed", "The restored member has started serving")
 	}
-	since := w.Mark.PhaseAt
+	since := w.Marker.PhaseAt
 	if w.Cluster.SeedStartedAt.After(since) {
 		since = w.Cluster.SeedStartedAt
 	}
-	d := act(Nothing, step, "MemberStarting", "Starting the first member: %s", w.Cluster.Message)
+	d := decision(Nothing, step, "MemberStarting", "Starting the first member: %s", w.Cluster.Message)
 	d.Deadline = since.Add(w.Limits.ServeTimeout)
 	switch late := d.Overdue(w.Now); {
 	case !late:
-	case w.Mark.Served && w.Cluster.PasswordRefused:
+	case w.Marker.Served && w.Cluster.PasswordRejected:
 		d.Reason, d.Message = "PasswordUnknown", "The restored member is serving, but rejects the operator's credentials: its users "+
 			"and passwords come from the backup; put the root password from the time of the backup into the Secret of "+
-			"spec.auth.rootCredentialsSecretRef, and change the password afterwards; "+w.ifDeleted()
-	case w.Mark.Served:
-		d.Reason, d.Message = "NotConfirmed", fmt.Sprintf("The restored member has served, but the cluster has not confirmed it: %s; %s", w.Cluster.Message, w.ifDeleted())
+			"spec.auth.rootCredentialsSecretRef, and change the password afterwards; "+w.deletionHint()
+	case w.Marker.Served:
+		d.Reason, d.Message = "NotConfirmed", fmt.Sprintf("The restored member has served, but the cluster has not confirmed it: %s; %s", w.Cluster.Message, w.deletionHint())
 	case w.Cluster.SeedStartedAt.IsZero():
-		d.Reason, d.Message = "PodMissing", fmt.Sprintf("The restored member has no pod that can start: %s; %s", w.Cluster.Message, w.ifDeleted())
+		d.Reason, d.Message = "PodMissing", fmt.Sprintf("The restored member has no pod that can start: %s; %s", w.Cluster.Message, w.deletionHint())
 	default:
 		return w.startUndo(step, Failure{"NotServing", fmt.Sprintf("The restored member did not start serving within %s: %s", w.Limits.ServeTimeout, w.Cluster.Message)})
 	}
@@ -252,7 +252,7 @@ func (w *World) awaitServing() Decision {
 
 // deletionHint explains what happens to the data if the user deletes the MetaStoreRestore after clients may
 // have written to the restored data.
-func (w *World) ifDeleted() string {
+func (w *State) deletionHint() string {
 	if w.Mode == v1alpha1.RestoreNewCluster {
 		return "if you delete this MetaStoreRestore, a cluster that has served keeps its data"
 	}
@@ -261,14 +261,14 @@ func (w *World) ifDeleted() string {
 
 // finish deletes the previous data. The restore completes even if that Job fails or cannot be scheduled,
 // because the other members cannot join until it does.
-func (w *World) finish() Decision {
+func (w *State) finish() Decision {
 	const step = v1alpha1.RestoreStepFinish
 	message := "The cluster is serving the restored data"
 	if w.Mode == v1alpha1.RestoreInPlace {
-		finished, d := w.job(Finish, step, "Deleting the previous data from the first member's volume")
+		finished, d := w.runJob(Finish, step, "Deleting the previous data from the first member's volume")
 		switch {
-		case d != nil && d.Reason == jobHindered && d.Overdue(w.Now):
-			finished.Failure = &Failure{jobHindered, cmp.Or(finished.Trouble, "the Job's pod did not start")}
+		case d != nil && d.Reason == reasonJobBlocked && d.Overdue(w.Now):
+			finished.Failure = &Failure{reasonJobBlocked, cmp.Or(finished.PodProblem, "the Job's pod did not start")}
 		case d != nil:
 			return *d
 		}
@@ -280,114 +280,114 @@ func (w *World) finish() Decision {
 }
 
 // startUndo starts to roll back the restore.
-func (w *World) startUndo(step v1alpha1.RestoreStepName, why Failure) Decision {
+func (w *State) startUndo(step v1alpha1.RestoreStepName, why Failure) Decision {
 	next := "rolling back to the previous data"
 	if w.Mode == v1alpha1.RestoreNewCluster {
 		next = "deleting the volume unless clients have written to it"
 	}
-	d := act(MarkClaim, step, why.Reason, "%s; %s", why.Message, next)
+	d := decision(WriteMarker, step, why.Reason, "%s; %s", why.Message, next)
 	d.Phase, d.Undo = plan.RestoreStopping, &why
-	d.Unwritten = w.Mark.Phase == plan.RestoreStopping || w.Mark.Phase == plan.RestoreStopped // no member has started since
+	d.Unwritten = w.Marker.Phase == plan.RestoreStopping || w.Marker.Phase == plan.RestoreStopped // no member has started since
 	return d
 }
 
 // undo moves the previous data back once the volume is unused. Its Job does nothing if the previous data was
 // never replaced.
-func (w *World) undo() Decision {
+func (w *State) undo() Decision {
 	const step = v1alpha1.RestoreStepUndo
-	fill, begun := w.Jobs[Fill]
+	fill, started := w.Jobs[RestoreVolume]
 	switch {
-	case w.Mark.Phase != plan.RestoreStopped:
+	case w.Marker.Phase != plan.RestoreStopped:
 		return w.wait(step, w.Limits.StopTimeout, "MembersStopping", "Stopping all members to roll back the restore")
-	case begun && !fill.Done && !fill.Terminating:
-		d := act(StopJob, step, w.Mark.Undo.Reason, "Canceling the Job that restores the volume")
-		d.Task = Fill
+	case started && !fill.Done && !fill.Terminating:
+		d := decision(StopJob, step, w.Marker.Undo.Reason, "Canceling the Job that restores the volume")
+		d.Task = RestoreVolume
 		return d
 	case fill.Terminating:
 		return w.wait(step, w.Limits.StopTimeout, "JobStopping", "Waiting for the Job that restores the volume to stop")
 	case w.Mode == v1alpha1.RestoreNewCluster:
-		return w.undoNew()
+		return w.undoNewCluster()
 	}
-	undone, d := w.job(Undo, step, "Rolling back to the previous data")
+	undone, d := w.runJob(Undo, step, "Rolling back to the previous data")
 	switch {
 	case d != nil:
 		return *d
 	case undone.Failure != nil:
-		return failed(step, Failure{w.Mark.Undo.Reason, fmt.Sprintf("%s; the rollback Job failed; if the first member's volume has "+
-			"a directory data.before-…, it contains the previous data, and data.written-… contains the restored data: %s", w.Mark.Undo.Message, undone.Failure.Message)})
+		return failed(step, Failure{w.Marker.Undo.Reason, fmt.Sprintf("%s; the rollback Job failed; if the first member's volume has "+
+			"a directory data.before-…, it contains the previous data, and data.written-… contains the restored data: %s", w.Marker.Undo.Message, undone.Failure.Message)})
 	}
-	message := w.Mark.Undo.Message + "; the cluster is restarting with its previous data"
+	message := w.Marker.Undo.Message + "; the cluster is restarting with its previous data"
 	if undone.Message != "" {
 		message += "; " + undone.Message + " in the first member's pod"
 	}
-	return failed(step, Failure{w.Mark.Undo.Reason, message})
+	return failed(step, Failure{w.Marker.Undo.Reason, message})
 }
 
 // undoNewCluster checks whether clients have written to the restored data of a new cluster. The member may
 // have served while the operator was down, and there is no other copy of those writes.
-func (w *World) undoNew() Decision {
+func (w *State) undoNewCluster() Decision {
 	const step = v1alpha1.RestoreStepUndo
-	if w.Mark.Unwritten {
-		return failed(step, *w.Mark.Undo)
+	if w.Marker.Unwritten {
+		return failed(step, *w.Marker.Undo)
 	}
-	searched, d := w.job(Undo, step, "Checking the volume for new writes")
+	checked, d := w.runJob(Undo, step, "Checking the volume for new writes")
 	switch {
-	case d != nil && !(d.Reason == jobHindered && d.Overdue(w.Now)):
+	case d != nil && !(d.Reason == reasonJobBlocked && d.Overdue(w.Now)):
 		return *d
-	case d == nil && searched.Failure == nil && searched.Message == "":
-		out := act(MarkClaim, step, w.Mark.Undo.Reason, "No client has written to the volume")
-		out.Phase, out.Undo, out.Unwritten = w.Mark.Phase, w.Mark.Undo, true
+	case d == nil && checked.Failure == nil && checked.Message == "":
+		out := decision(WriteMarker, step, w.Marker.Undo.Reason, "No client has written to the volume")
+		out.Phase, out.Undo, out.Unwritten = w.Marker.Phase, w.Marker.Undo, true
 		return out
 	}
-	message := w.Mark.Undo.Message + "; the first member's volume is kept, because clients may have written to it: inspect it, " +
+	message := w.Marker.Undo.Message + "; the first member's volume is kept, because clients may have written to it: inspect it, " +
 		"and delete its PVC if the data is not needed"
-	if searched.Message != "" {
-		message += "; " + searched.Message
+	if checked.Message != "" {
+		message += "; " + checked.Message
 	}
-	return failed(step, Failure{w.Mark.Undo.Reason, message})
+	return failed(step, Failure{w.Marker.Undo.Reason, message})
 }
 
 // cleanUp removes everything that the restore has created, once the outcome is in the status. Normal
 // reconciliation of the cluster resumes when the marker is gone. The Jobs must be deleted because their pods,
 // even finished ones, block the deletion of their PVCs.
-func (w *World) cleanUp() Decision {
-	given := w.Mark != nil && w.Mark.Undo != nil && w.Mark.Unwritten && w.Mode == v1alpha1.RestoreNewCluster
-	if w.Mark != nil && !given {
-		return act(EndMark, "", "Finished", "Resuming normal reconciliation of the cluster")
+func (w *State) cleanUp() Decision {
+	discardPVC := w.Marker != nil && w.Marker.Undo != nil && w.Marker.Unwritten && w.Mode == v1alpha1.RestoreNewCluster
+	if w.Marker != nil && !discardPVC {
+		return decision(RemoveMarker, "", "Finished", "Resuming normal reconciliation of the cluster")
 	}
-	ending := false
-	for _, t := range []Task{Verify, Fill, Undo, Finish, Load} {
+	terminating := false
+	for _, t := range []Task{Verify, RestoreVolume, Undo, Finish, Load} {
 		switch j, ok := w.Jobs[t]; {
 		case ok && !j.Terminating:
-			d := act(StopJob, "", "Finished", "Deleting a Job that is no longer needed")
+			d := decision(StopJob, "", "Finished", "Deleting a Job that is no longer needed")
 			d.Task = t
 			return d
 		case ok:
-			ending = true
+			terminating = true
 		}
 	}
 	switch {
-	case ending, given && w.ClaimEnding:
-		return act(Nothing, "", "Ending", "Waiting for the Jobs and the PVC to be deleted")
-	case given:
-		return act(DropClaim, "", "Failed", "Deleting the PVC that the restore created")
+	case terminating, discardPVC && w.PVCTerminating:
+		return decision(Nothing, "", "Ending", "Waiting for the Jobs and the PVC to be deleted")
+	case discardPVC:
+		return decision(DeletePVC, "", "Failed", "Deleting the PVC that the restore created")
 	case w.HasFinalizer:
-		return act(Release, "", "Finished", "The restore has finished")
+		return decision(RemoveFinalizer, "", "Finished", "The restore has finished")
 	}
 	return Decision{}
 }
 
 // abandon handles a MetaStoreRestore that is deleted before it has finished. The restore is rolled back,
 // unless the cluster is already serving the restored data.
-func (w *World) abandon() Decision {
+func (w *State) abandon() Decision {
 	switch {
 	case w.Mode == v1alpha1.RestoreForceNewCluster && w.Cluster != nil && w.Cluster.RecoveryAllowed && !w.Cluster.Recovering:
-		return act(Disallow, "", "Deleted", "The restore was deleted; revoking the permission to force a new cluster")
-	case w.keepsRestored():
-		return act(EndMark, "", "Deleted", "The restore was deleted; keeping the restored data, because clients may have written to it")
-	case w.Mark == nil, w.Cluster == nil:
-		return act(Release, "", "Deleted", "The restore was deleted")
-	case w.Mark.Phase != plan.RestoreServing && w.Mark.Undo == nil:
+		return decision(RevokeRecovery, "", "Deleted", "The restore was deleted; revoking the permission to force a new cluster")
+	case w.keepsRestoredData():
+		return decision(RemoveMarker, "", "Deleted", "The restore was deleted; keeping the restored data, because clients may have written to it")
+	case w.Marker == nil, w.Cluster == nil:
+		return decision(RemoveFinalizer, "", "Deleted", "The restore was deleted")
+	case w.Marker.Phase != plan.RestoreServing && w.Marker.Undo == nil:
 		return w.startUndo(w.Step, Failure{"Deleted", "The restore was deleted before it finished"})
 	}
 	return w.proceed()
@@ -396,45 +396,45 @@ func (w *World) abandon() Decision {
 // keepsRestoredData reports whether the restored data is kept when the MetaStoreRestore is deleted. The data
 // is kept if it has been served, and there is either no previous data to roll back to or no cluster. It is
 // also kept if a new cluster has no pod, because a pod may have served while the operator was down.
-func (w *World) keepsRestored() bool {
+func (w *State) keepsRestoredData() bool {
 	c, isNew := w.Cluster, w.Mode == v1alpha1.RestoreNewCluster
 	switch {
-	case w.Mark == nil, w.Mark.Undo != nil:
+	case w.Marker == nil, w.Marker.Undo != nil:
 		return false
-	case w.Mark.Served, w.Mark.Phase == plan.RestoreServing, c != nil && c.SeedServed:
+	case w.Marker.Served, w.Marker.Phase == plan.RestoreServing, c != nil && c.SeedServed:
 		return isNew || c == nil
 	}
-	return isNew && w.Mark.Phase == plan.RestoreStarting && (c == nil || c.SeedStartedAt.IsZero())
+	return isNew && w.Marker.Phase == plan.RestoreStarting && (c == nil || c.SeedStartedAt.IsZero())
 }
 
 // reasonJobBlocked is the condition reason while a Job's pod does not start.
-const jobHindered = "JobHindered"
+const reasonJobBlocked = "JobHindered"
 
 // runJob creates the Job for a task and waits for it. activity describes the task in progress, as in
 // "Verifying the backup". The decision is nil once the Job has finished.
-func (w *World) job(t Task, step v1alpha1.RestoreStepName, what string) (Job, *Decision) {
+func (w *State) runJob(t Task, step v1alpha1.RestoreStepName, activity string) (Job, *Decision) {
 	j, ok := w.Jobs[t]
 	switch {
 	case !ok:
-		d := act(StartJob, step, "JobStarts", "%s", what)
+		d := decision(StartJob, step, "JobStarts", "%s", activity)
 		d.Task = t
 		return j, &d
-	case !j.Done && j.Trouble != "" && j.Outdated && !j.Terminating:
-		d := act(StopJob, step, "ImageChanged", "%s: recreating the Job with the current image, because its pod does not start", what)
+	case !j.Done && j.PodProblem != "" && j.ImageOutdated && !j.Terminating:
+		d := decision(StopJob, step, "ImageChanged", "%s: recreating the Job with the current image, because its pod does not start", activity)
 		d.Task = t
 		return j, &d
-	case !j.Done && j.TooSmall && !j.Terminating:
-		d := act(StopJob, step, "PodForbidden", "%s: recreating the Job with a member's resource requests, because %s", what, j.Trouble)
+	case !j.Done && j.RequestsTooSmall && !j.Terminating:
+		d := decision(StopJob, step, "PodForbidden", "%s: recreating the Job with a member's resource requests, because %s", activity, j.PodProblem)
 		d.Task = t
 		return j, &d
-	case !j.Done && j.Trouble != "":
-		d := w.wait(step, w.Limits.StartTimeout, jobHindered, "%s is blocked: %s", what, j.Trouble)
+	case !j.Done && j.PodProblem != "":
+		d := w.wait(step, w.Limits.StartTimeout, reasonJobBlocked, "%s is blocked: %s", activity, j.PodProblem)
 		return j, &d
 	case !j.Done && j.Waiting:
-		d := w.wait(step, w.Limits.StartTimeout, jobHindered, "%s: waiting for the Job's pod to start", what)
+		d := w.wait(step, w.Limits.StartTimeout, reasonJobBlocked, "%s: waiting for the Job's pod to start", activity)
 		return j, &d
 	case !j.Done:
-		d := w.wait(step, w.Limits.JobTimeout, "JobRuns", "%s", what)
+		d := w.wait(step, w.Limits.JobTimeout, "JobRuns", "%s", activity)
 		return j, &d
 	}
 	return j, nil
@@ -442,8 +442,8 @@ func (w *World) job(t Task, step v1alpha1.RestoreStepName, what string) (Job, *D
 
 // wait returns a wait whose deadline is limit after the step was first reported. A limit of 0 means no
 // deadline.
-func (w *World) wait(step v1alpha1.RestoreStepName, limit time.Duration, reason, format string, args ...any) Decision {
-	d := act(Nothing, step, reason, format, args...)
+func (w *State) wait(step v1alpha1.RestoreStepName, limit time.Duration, reason, format string, args ...any) Decision {
+	d := decision(Nothing, step, reason, format, args...)
 	since := w.Now
 	if w.Step == step && !w.StepStartedAt.IsZero() {
 		since = w.StepStartedAt
@@ -454,7 +454,7 @@ func (w *World) wait(step v1alpha1.RestoreStepName, limit time.Duration, reason,
 	return d
 }
 
-func act(a Action, step v1alpha1.RestoreStepName, reason, format string, args ...any) Decision {
+func decision(a Action, step v1alpha1.RestoreStepName, reason, format string, args ...any) Decision {
 	return Decision{Action: a, Step: step, Reason: reason, Message: fmt.Sprintf(format, args...)}
 }
 

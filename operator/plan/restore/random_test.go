@@ -23,35 +23,35 @@ type volume struct {
 
 // simulation models a cluster during a restore. Pods come and go, the operator is sometimes down, and users
 // delete the restore.
-type realm struct {
+type simulation struct {
 	random *rand.Rand
-	w      World
+	w      State
 	disk   *volume
 	// pod is true if the first member has a pod. broken is true if the member cannot serve the restored data.
 	pod, broken bool
 	// discardRequested is true if the user has agreed to lose the writes to the restored data.
-	asked bool
-	log   []string
+	discardRequested bool
+	log              []string
 }
 
-func newRealm(seed uint64) *realm {
-	r := &realm{random: rand.New(rand.NewPCG(seed, 0)), disk: &volume{}}
-	r.w = World{Now: epoch, Limits: DefaultLimits(), Name: "r", Mode: v1alpha1.RestoreInPlace, Bump: 10, Claim: true, Jobs: map[Task]Job{}}
+func newSimulation(seed uint64) *simulation {
+	r := &simulation{random: rand.New(rand.NewPCG(seed, 0)), disk: &volume{}}
+	r.w = State{Now: epoch, Limits: DefaultLimits(), Name: "r", Mode: v1alpha1.RestoreInPlace, Bump: 10, PVCExists: true, Jobs: map[Task]Job{}}
 	r.w.Cluster = &Cluster{HasServed: true, Revision: 9}
 	if r.chance(2) {
-		r.w.Mode, r.w.Claim, r.disk = v1alpha1.RestoreNewCluster, false, nil
+		r.w.Mode, r.w.PVCExists, r.disk = v1alpha1.RestoreNewCluster, false, nil
 		r.w.Cluster = &Cluster{BootstrapRestore: "r"}
 	}
-	r.broken, r.w.Cluster.PasswordRefused = r.chance(3), r.chance(3)
+	r.broken, r.w.Cluster.PasswordRejected = r.chance(3), r.chance(3)
 	return r
 }
 
-func (r *realm) chance(oneIn int) bool { return r.random.IntN(oneIn) == 0 }
+func (r *simulation) chance(oneIn int) bool { return r.random.IntN(oneIn) == 0 }
 
 // advance simulates one step of the cluster, its clients and its users.
-func (r *realm) live() {
+func (r *simulation) advance() {
 	r.w.Now = r.w.Now.Add(time.Duration(r.random.IntN(700)) * time.Second)
-	c, m := r.w.Cluster, r.w.Mark
+	c, m := r.w.Cluster, r.w.Marker
 	for task, j := range r.w.Jobs {
 		if j.Terminating {
 			delete(r.w.Jobs, task)
@@ -78,13 +78,13 @@ func (r *realm) live() {
 	}
 	if c.SeedServed && r.disk.restored {
 		r.disk.writes++
-		if m != nil && m.Phase == plan.RestoreStarting && !c.PasswordRefused && r.chance(2) {
+		if m != nil && m.Phase == plan.RestoreStarting && !c.PasswordRejected && r.chance(2) {
 			m.Phase = plan.RestoreServing
 		}
 	}
 	switch {
 	case r.chance(20) && !r.w.Deleting:
-		r.w.Deleting, r.asked = true, r.w.Mode == v1alpha1.RestoreInPlace
+		r.w.Deleting, r.discardRequested = true, r.w.Mode == v1alpha1.RestoreInPlace
 		r.log = append(r.log, "the restore is deleted")
 	case r.chance(60):
 		r.w.Cluster, r.pod = nil, false
@@ -93,17 +93,17 @@ func (r *realm) live() {
 }
 
 // execute applies a decision, and describes any data that is lost as a result.
-func (r *realm) take(d Decision) string {
+func (r *simulation) execute(d Decision) string {
 	r.log = append(r.log, fmt.Sprintf("%s %s %s: %s", d.Action, d.Task, d.Outcome, d.Reason))
-	r.w.Finished = r.w.Finished || d.Outcome != Open
+	r.w.Finished = r.w.Finished || d.Outcome != InProgress
 	written := r.disk != nil && r.disk.restored && r.disk.writes > 0
 	switch d.Action {
-	case Hold, Release:
-		r.w.HasFinalizer = d.Action == Hold
+	case AddFinalizer, RemoveFinalizer:
+		r.w.HasFinalizer = d.Action == AddFinalizer
 	case StartJob:
 		r.w.Jobs[d.Task] = Job{Done: true, Revision: 15}
 		switch d.Task {
-		case Fill:
+		case RestoreVolume:
 			*r.disk = volume{restored: true, before: r.w.Mode == v1alpha1.RestoreInPlace}
 		case Undo:
 			if r.w.Mode == v1alpha1.RestoreNewCluster && written {
@@ -111,7 +111,7 @@ func (r *realm) take(d Decision) string {
 				break
 			}
 			*r.disk = volume{}
-			if written && !r.asked {
+			if written && !r.discardRequested {
 				return "an undo loses what clients have written"
 			}
 		case Finish:
@@ -121,21 +121,21 @@ func (r *realm) take(d Decision) string {
 		}
 	case StopJob:
 		r.w.Jobs[d.Task] = Job{Terminating: true}
-	case MakeClaim:
-		r.w.Claim, r.disk = true, &volume{}
-		r.w.Mark = &Mark{Phase: d.Phase, PhaseAt: r.w.Now}
-	case MarkClaim:
-		if r.w.Mark == nil {
-			r.w.Mark = &Mark{RevisionBefore: 9}
+	case CreatePVC:
+		r.w.PVCExists, r.disk = true, &volume{}
+		r.w.Marker = &Marker{Phase: d.Phase, PhaseAt: r.w.Now}
+	case WriteMarker:
+		if r.w.Marker == nil {
+			r.w.Marker = &Marker{RevisionBefore: 9}
 		}
-		r.w.Mark.Phase, r.w.Mark.PhaseAt, r.w.Mark.Undo = d.Phase, r.w.Now, d.Undo
-		r.w.Mark.Unwritten = d.Unwritten
+		r.w.Marker.Phase, r.w.Marker.PhaseAt, r.w.Marker.Undo = d.Phase, r.w.Now, d.Undo
+		r.w.Marker.Unwritten = d.Unwritten
 	case MarkServed:
-		r.w.Mark.Served = true
-	case EndMark:
-		r.w.Mark = nil
-	case DropClaim:
-		r.w.Mark, r.w.Claim, r.disk = nil, false, nil
+		r.w.Marker.Served = true
+	case RemoveMarker:
+		r.w.Marker = nil
+	case DeletePVC:
+		r.w.Marker, r.w.PVCExists, r.disk = nil, false, nil
 		if written {
 			return "the claim goes with what clients have written"
 		}
@@ -149,12 +149,12 @@ func (r *realm) take(d Decision) string {
 func TestNoRestoreLosesData(t *testing.T) {
 	ended := 0
 	for seed := range uint64(*restoreSeeds) {
-		r := newRealm(seed)
+		r := newSimulation(seed)
 		for range 60 {
-			if r.live(); r.chance(4) {
+			if r.advance(); r.chance(4) {
 				continue // the operator is down
 			}
-			if loss := r.take(Next(r.w)); loss != "" {
+			if loss := r.execute(Next(r.w)); loss != "" {
 				t.Fatalf("seed %d, %s: %s\n%s", seed, r.w.Mode, loss, strings.Join(r.log, "\n"))
 			}
 		}

@@ -27,10 +27,10 @@ func TestTranscripts(t *testing.T) {
 	})
 }
 
-func render(w World, d Decision) string {
+func render(w State, d Decision) string {
 	what := string(d.Action)
 	switch {
-	case d.Outcome != Open:
+	case d.Outcome != InProgress:
 		what = "ends " + string(d.Outcome)
 	case d.Overdue(w.Now):
 		what = "wait, overdue"
@@ -75,8 +75,8 @@ var epoch = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 //	mark phase=Stopped [since=10s] [above=9] [served] [undo=REASON] [unwritten]
 //	keyspace [awaits] [usable] [deleting] [new] | confirmed
 //	job verify|fill|undo|finish|load running|hindered [outdated] [small]|ending|failed=REASON|revision=10|kept
-func parse(text string) (World, error) {
-	w := World{Now: epoch, Limits: DefaultLimits(), Name: "r", FinishCommand: "metastore backup finish ...", HasFinalizer: true, Jobs: map[Task]Job{}}
+func parse(text string) (State, error) {
+	w := State{Now: epoch, Limits: DefaultLimits(), Name: "r", FinishCommand: "metastore backup finish ...", HasFinalizer: true, Jobs: map[Task]Job{}}
 	for _, line := range strings.Split(text, "\n") {
 		if strings.HasPrefix(line, "#") {
 			continue
@@ -87,14 +87,14 @@ func parse(text string) (World, error) {
 			k, v, _ := strings.Cut(word, "=")
 			values[k] = v
 		}
-		if err := into(&w, words, values); err != nil {
+		if err := parseLine(&w, words, values); err != nil {
 			return w, fmt.Errorf("%q: %w", line, err)
 		}
 	}
 	return w, nil
 }
 
-func into(w *World, words []string, values map[string]string) error {
+func parseLine(w *State, words []string, values map[string]string) error {
 	has := func(k string) bool { _, ok := values[k]; return ok }
 	switch words[0] {
 	case "mode":
@@ -111,15 +111,15 @@ func into(w *World, words []string, values map[string]string) error {
 		w.Cluster = &Cluster{
 			BootstrapRestore: values["begins-with"], HasServed: has("begun"), Paused: has("paused"), Hibernated: has("hibernated"),
 			Deleting: has("deleting"), Available: has("available"), Message: "how it is", Revision: number(values["revision"]),
-			RecoveryAllowed: has("confirmed"), NextPermission: "store/2", Recovering: has("recovering"), Recovered: has("recovered"), PasswordRefused: has("locked"), SeedServed: has("served"),
-			Unreported: has("unreported"), DataLost: has("lost"), ClaimsEnding: has("ending"), Invalid: values["invalid"],
-			KeyspaceRevision: number(values["keyspace-revision"]), KeyspacesUnknown: values["keyspaces-unknown"],
+			RecoveryAllowed: has("confirmed"), NextPermission: "store/2", Recovering: has("recovering"), Recovered: has("recovered"), PasswordRejected: has("locked"), SeedServed: has("served"),
+			HasUnadoptedData: has("unreported"), DataLost: has("lost"), PVCsTerminating: has("ending"), SpecError: values["invalid"],
+			KeyspaceRevision: number(values["keyspace-revision"]), KeyspaceRevisionError: values["keyspaces-unknown"],
 		}
 		if has("started") {
 			w.Cluster.SeedStartedAt = ago(values["started"])
 		}
 	case "keyspace":
-		w.Keyspace = &Keyspace{Awaits: has("awaits"), Noted: has("noted"), Usable: has("usable"), Deleting: has("deleting"), IsNew: has("new"), Message: "how it is"}
+		w.Keyspace = &Keyspace{BootstrapsFromRestore: has("awaits"), RestoreRecorded: has("noted"), Usable: has("usable"), Deleting: has("deleting"), Recreated: has("new"), Message: "how it is"}
 	case "confirmed":
 		w.Confirmed = true
 	case "backup":
@@ -128,26 +128,26 @@ func into(w *World, words []string, values map[string]string) error {
 			w.Backup.Failure = &Failure{"Unreachable", "why"}
 		}
 	case "missing":
-		w.Missing = &Failure{words[1], "what to bring"}
+		w.MissingInput = &Failure{words[1], "what to bring"}
 	case "carried-out":
-		w.CarriedOut = true
+		w.AlreadyApplied = true
 	case "other":
-		w.OtherMark = words[1]
+		w.OtherRestore = words[1]
 	case "claim":
-		w.Claim, w.ClaimEnding = true, has("ending")
+		w.PVCExists, w.PVCTerminating = true, has("ending")
 	case "mark":
-		w.Claim = true
-		w.Mark = &Mark{Restore: "r", Phase: plan.RestorePhase(values["phase"]), PhaseAt: ago(values["since"]), RevisionBefore: number(values["above"])}
-		w.Mark.Served, w.Mark.Unwritten = has("served"), has("unwritten")
+		w.PVCExists = true
+		w.Marker = &Marker{Restore: "r", Phase: plan.RestorePhase(values["phase"]), PhaseAt: ago(values["since"]), RevisionBefore: number(values["above"])}
+		w.Marker.Served, w.Marker.Unwritten = has("served"), has("unwritten")
 		if has("undo") {
-			w.Mark.Undo = &Failure{values["undo"], "why"}
+			w.Marker.Undo = &Failure{values["undo"], "why"}
 		}
 	case "job":
 		j := Job{Done: !has("running") && !has("ending"), Revision: number(values["revision"]), Terminating: has("ending")}
 		if has("hindered") {
-			j.Done, j.Waiting, j.Trouble = false, true, "why its pod does not run"
+			j.Done, j.Waiting, j.PodProblem = false, true, "why its pod does not run"
 		}
-		j.Outdated, j.TooSmall = has("outdated"), has("small")
+		j.ImageOutdated, j.RequestsTooSmall = has("outdated"), has("small")
 		if has("failed") {
 			j.Failure = &Failure{values["failed"], "why"}
 		}

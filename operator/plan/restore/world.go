@@ -16,7 +16,7 @@ import (
 )
 
 // State is the observed state from which Next decides.
-type World struct {
+type State struct {
 	Now    time.Time
 	Limits Limits
 	// Name and Mode come from the MetaStoreRestore.
@@ -36,7 +36,7 @@ type World struct {
 	BackupFirst bool
 	Backup      *Backup
 	// MissingInput, if not nil, describes a missing object that the user has to create.
-	Missing *Failure
+	MissingInput *Failure
 	// Cluster is nil if the MetaStoreCluster does not exist.
 	Cluster *Cluster
 	// Keyspace is the target in mode Keyspace, or nil if it does not exist. Confirmed is true if
@@ -45,14 +45,14 @@ type World struct {
 	Confirmed bool
 	Jobs      map[Task]Job
 	// PVCExists is true if the first member's PVC exists, and PVCTerminating if that PVC is being deleted.
-	Claim, ClaimEnding bool
+	PVCExists, PVCTerminating bool
 	// Marker is this restore's marker on the first member's PVC. OtherRestore names another restore whose
 	// marker is on that PVC, or is empty.
-	Mark      *Mark
-	OtherMark string
+	Marker       *Marker
+	OtherRestore string
 	// AlreadyApplied is true if the same restore has previously bootstrapped the cluster or keyspace,
 	// replaced its data, or authorized forcing a new cluster.
-	CarriedOut bool
+	AlreadyApplied bool
 	// Step is the current step in the status, and StepStartedAt is when it started.
 	Step          v1alpha1.RestoreStepName
 	StepStartedAt time.Time
@@ -91,18 +91,18 @@ type Cluster struct {
 	// HasUnadoptedData is true if PVCs record members, but the MetaStoreCluster's status has never reported
 	// any. The object was recreated, and the members may still start with their data. DataLost is true if
 	// they cannot.
-	Unreported, DataLost bool
+	HasUnadoptedData, DataLost bool
 	// PVCsTerminating is true if member PVCs are being deleted. They may belong to a previous cluster with
 	// this name.
-	ClaimsEnding                 bool
+	PVCsTerminating              bool
 	Paused, Hibernated, Deleting bool
 	// Available is true if a quorum is serving. Message is the message of the cluster's Ready condition.
 	Available bool
 	Message   string
 	// SpecError explains why the cluster's spec is invalid. It is empty if the spec is valid.
-	Invalid string
+	SpecError string
 	// PasswordRejected is true if the members reject every root password that the operator knows.
-	PasswordRefused bool
+	PasswordRejected bool
 	// SeedStartedAt is when the first member's pod got its volume and could start, or zero if there is no
 	// such pod. SeedServed is true if that pod is or was ready, so that clients may have written to it.
 	SeedStartedAt time.Time
@@ -112,8 +112,8 @@ type Cluster struct {
 	// KeyspaceRevision is the highest known revision of any non-default keyspace, or 0 if there is none.
 	// KeyspaceRevisionError is why the members have not reported their revisions, or empty if they have. Both
 	// are observed only after the verification and before the first marker is written.
-	KeyspaceRevision int64
-	KeyspacesUnknown string
+	KeyspaceRevision      int64
+	KeyspaceRevisionError string
 	// RecoveryAllowed is true if forcing a new cluster from a surviving member is authorized. Recovering is
 	// true while that is in progress, and Recovered if it has happened since this restore was created.
 	RecoveryAllowed, Recovering, Recovered bool
@@ -124,17 +124,17 @@ type Cluster struct {
 // Keyspace is the observed state of the MetaStoreKeyspace to restore.
 type Keyspace struct {
 	// BootstrapsFromRestore is true if the keyspace's spec.bootstrap references this restore.
-	Awaits bool
+	BootstrapsFromRestore bool
 	// RestoreRecorded is true if the MetaStoreKeyspace lists this restore as applied. The cluster's PVCs are
 	// annotated first.
-	Noted bool
+	RestoreRecorded bool
 	// Usable is true if a Job can connect to the keyspace. Message is the message of the keyspace's Ready
 	// condition.
 	Usable  bool
 	Message string
 	// Deleting is true if the MetaStoreKeyspace is being deleted. Recreated is true if the Job was created
 	// for a previous MetaStoreKeyspace with this name.
-	Deleting, IsNew bool
+	Deleting, Recreated bool
 }
 
 // Backup is the observed state of the pre-restore backup.
@@ -155,10 +155,10 @@ type Task string
 
 // The tasks of a restore.
 const (
-	Verify Task = "verify"
-	Fill   Task = "fill"
-	Undo   Task = "undo"
-	Finish Task = "finish"
+	Verify        Task = "verify"
+	RestoreVolume Task = "fill"
+	Undo          Task = "undo"
+	Finish        Task = "finish"
 	// Load is the only task of mode Keyspace.
 	Load Task = "load"
 )
@@ -173,19 +173,19 @@ type Job struct {
 	// Revision is the revision of the backup for Verify, and otherwise the revision of the restored data.
 	Revision int64
 	// Waiting is true if no pod of the Job has started. PodProblem is the cause, or empty if unknown.
-	Waiting bool
-	Trouble string
+	Waiting    bool
+	PodProblem string
 	// ImageOutdated is true if the Job would be created with a different image now.
-	Outdated bool
+	ImageOutdated bool
 	// RequestsTooSmall is true if the Job's pod was rejected, but may be admitted with a member's resource
 	// requests.
-	TooSmall bool
+	RequestsTooSmall bool
 	// Terminating is true if the Job is being deleted.
 	Terminating bool
 }
 
 // Marker records the progress of a restore. It is stored as JSON in an annotation on the first member's PVC.
-type Mark struct {
+type Marker struct {
 	// Restore and UID are the name and the UID of the MetaStoreRestore.
 	Restore string `json:"restore"`
 	UID     string `json:"uid"`
@@ -218,37 +218,37 @@ const (
 	// Nothing means that the decision is a wait, or that the restore has finished.
 	Nothing Action = ""
 	// AddFinalizer and RemoveFinalizer change the finalizer of the MetaStoreRestore.
-	Hold    Action = "Hold"
-	Release Action = "Release"
+	AddFinalizer    Action = "Hold"
+	RemoveFinalizer Action = "Release"
 	// StartJob creates the Job for Decision.Task, and StopJob deletes that Job with its pod.
 	StartJob Action = "StartJob"
 	StopJob  Action = "StopJob"
 	// StartBackup creates a MetaStoreBackup of the cluster's current data.
 	StartBackup Action = "StartBackup"
 	// CreatePVC creates the first member's PVC, with a marker in Decision.Phase.
-	MakeClaim Action = "MakeClaim"
+	CreatePVC Action = "MakeClaim"
 	// WriteMarker writes a marker with Decision.Phase, Decision.Undo and Decision.Unwritten. MarkServed
 	// records in the marker that the restored member has served.
-	MarkClaim  Action = "MarkClaim"
-	MarkServed Action = "MarkServed"
+	WriteMarker Action = "MarkClaim"
+	MarkServed  Action = "MarkServed"
 	// RemoveMarker removes the marker. DeletePVC deletes the PVC that this restore created.
-	EndMark   Action = "EndMark"
-	DropClaim Action = "DropClaim"
+	RemoveMarker Action = "EndMark"
+	DeletePVC    Action = "DropClaim"
 	// AllowRecovery authorizes forcing a new cluster from a surviving member, and RevokeRecovery withdraws
 	// that authorization.
-	Allow    Action = "Allow"
-	Disallow Action = "Disallow"
+	AllowRecovery  Action = "Allow"
+	RevokeRecovery Action = "Disallow"
 	// RecordRestore records on the MetaStoreKeyspace that this restore was applied.
-	NoteDone Action = "NoteDone"
+	RecordRestore Action = "NoteDone"
 )
 
 // Outcome is the result of a restore. It is InProgress until the restore has finished.
 type Outcome string
 
 const (
-	Open     Outcome = ""
-	Complete Outcome = "Complete"
-	Failed   Outcome = "Failed"
+	InProgress Outcome = ""
+	Complete   Outcome = "Complete"
+	Failed     Outcome = "Failed"
 )
 
 // Decision is the result of Next.

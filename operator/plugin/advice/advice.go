@@ -12,18 +12,18 @@ import (
 
 // Finding is a problem with the cluster and the recommended remedy.
 type Finding struct {
-	Cause, Step string
+	Cause, Remedy string
 	// Command holds the kubectl arguments that apply the remedy, to be run in Namespace. It is nil if there
 	// is no such command.
 	Command   []string
 	Namespace string
 	// needsResources is set if a member needs more memory or a larger volume.
-	lacksRoom bool
+	needsResources bool
 }
 
 // Diagnose returns all findings, the most urgent first. It returns none if no action is needed.
-func For(f *Facts) []Finding {
-	all := slices.Concat(f.operator(), f.state(), f.pods(), f.conditions(), f.keyspaces(), f.backups())
+func Diagnose(f *Facts) []Finding {
+	all := slices.Concat(f.operatorFindings(), f.stateFindings(), f.podFindings(), f.conditionFindings(), f.keyspaceFindings(), f.backupFindings())
 	var out []Finding
 	for _, finding := range all {
 		if finding.Namespace == "" {
@@ -37,80 +37,80 @@ func For(f *Facts) []Finding {
 }
 
 // pluginCommand returns the kubectl arguments that run a plugin subcommand on the cluster.
-func (f *Facts) plugin(command string, args ...string) []string {
+func (f *Facts) pluginCommand(command string, args ...string) []string {
 	return append([]string{"metastore", command, f.Cluster.Name}, args...)
 }
 
-func (f *Facts) edit(cause string) Finding {
-	return Finding{Cause: cause, Step: "Edit the cluster's spec to fix the cause.", Command: []string{"edit", "metastorecluster", f.Cluster.Name}}
+func (f *Facts) editSpecFinding(cause string) Finding {
+	return Finding{Cause: cause, Remedy: "Edit the cluster's spec to fix the cause.", Command: []string{"edit", "metastorecluster", f.Cluster.Name}}
 }
 
-func (f *Facts) operator() []Finding {
+func (f *Facts) operatorFindings() []Finding {
 	const consequence = ", so failures are not repaired and this status may be stale"
 	switch {
-	case f.LacksOperator() && len(f.Operators) > 0:
+	case f.OperatorDown() && len(f.Operators) > 0:
 		d := f.Operators[0]
 		out := Finding{
-			Cause: "no pod of operator " + d.Name + " is ready" + consequence, Step: "Find out why the operator is not running.",
+			Cause: "no pod of operator " + d.Name + " is ready" + consequence, Remedy: "Find out why the operator is not running.",
 			Command: []string{"describe", "pods", "--selector=" + metav1.FormatLabelSelector(d.Spec.Selector)}, Namespace: d.Namespace,
 		}
 		if d.Spec.Replicas != nil && *d.Spec.Replicas == 0 {
-			out.Step, out.Command = "Scale the operator back up.", []string{"scale", "deployment", d.Name, "--replicas=1"}
+			out.Remedy, out.Command = "Scale the operator back up.", []string{"scale", "deployment", d.Name, "--replicas=1"}
 		}
 		return []Finding{out}
-	case f.LacksOperator():
-		return []Finding{{Cause: "no operator is watching this namespace" + consequence, Step: "Install the operator."}}
+	case f.OperatorDown():
+		return []Finding{{Cause: "no operator is watching this namespace" + consequence, Remedy: "Install the operator."}}
 	case f.Cluster.Status.ObservedGeneration != f.Cluster.Generation && f.Condition(v1alpha1.ConditionReady).ObservedGeneration != f.Cluster.Generation:
 		return []Finding{{
-			Cause: "the operator has not observed the latest spec yet", Step: "Wait a few seconds. If this persists, check the operator's log.",
-			Command: f.plugin("logs", "--operator"),
+			Cause: "the operator has not observed the latest spec yet", Remedy: "Wait a few seconds. If this persists, check the operator's log.",
+			Command: f.pluginCommand("logs", "--operator"),
 		}}
 	}
 	return nil
 }
 
 // stateFindings explains why the cluster does not match its spec.
-func (f *Facts) state() []Finding {
+func (f *Facts) stateFindings() []Finding {
 	ready, stalled := f.Condition(v1alpha1.ConditionReady), f.Condition(v1alpha1.ConditionStalled)
 	restore := f.RunningRestore()
 	switch {
 	case f.Cluster.Spec.Paused:
-		return []Finding{{Cause: "the cluster is paused, so the operator makes no changes or repairs", Step: "Resume reconciliation.", Command: f.plugin("resume")}}
+		return []Finding{{Cause: "the cluster is paused, so the operator makes no changes or repairs", Remedy: "Resume reconciliation.", Command: f.pluginCommand("resume")}}
 	case restore != nil && f.Cluster.Spec.Hibernated:
 		return []Finding{{
-			Cause: "the cluster is hibernated, and restore " + restore.Name + " will start when it is resumed", Step: "If you do not want that restore, delete it first.",
+			Cause: "the cluster is hibernated, and restore " + restore.Name + " will start when it is resumed", Remedy: "If you do not want that restore, delete it first.",
 			Command: []string{"describe", "metastorerestore", restore.Name},
 		}}
 	case restore != nil:
-		return []Finding{restoring(restore)}
+		return []Finding{runningRestoreFinding(restore)}
 	case f.Cluster.Spec.Hibernated:
-		return []Finding{{Cause: "the cluster is hibernated, so no member is running", Step: "Resume the cluster.", Command: f.plugin("resume")}}
+		return []Finding{{Cause: "the cluster is hibernated, so no member is running", Remedy: "Resume the cluster.", Command: f.pluginCommand("resume")}}
 	case stalled.Status == metav1.ConditionTrue:
-		return []Finding{f.stalled(stalled)}
+		return []Finding{f.stalledFinding(stalled)}
 	case ready.Status == "" || ready.Status == metav1.ConditionTrue:
 		return nil
 	case ready.Reason == plan.ReasonQuorumLost && f.operation().Type != v1alpha1.OperationRecover:
-		return []Finding{f.quorumLost(ready.Message)}
+		return []Finding{f.quorumLostFinding(ready.Message)}
 	case ready.Reason == plan.ReasonVolumeFull:
-		return []Finding{f.volumeFull(ready.Message, f.operation().Member)}
-	case f.operation().Type != v1alpha1.OperationReplace && f.operation().Type != v1alpha1.OperationRecover && len(f.pods()) > 0:
+		return []Finding{f.volumeFullFinding(ready.Message, f.operation().Member)}
+	case f.operation().Type != v1alpha1.OperationReplace && f.operation().Type != v1alpha1.OperationRecover && len(f.podFindings()) > 0:
 		return nil // waiting will not fix these pods; podFindings reports them
-	case f.awaitsDeletion():
+	case f.awaitsPodDeletion():
 		return []Finding{{
-			Cause: ready.Message + ", and spec.update.strategy is OnDelete", Step: "Delete the outdated pods one at a time, waiting " +
+			Cause: ready.Message + ", and spec.update.strategy is OnDelete", Remedy: "Delete the outdated pods one at a time, waiting " +
 				"for each replacement to become ready.",
 			Command: []string{"get", "pods", "--selector=" + f.Cluster.Status.Selector, "--label-columns=controller-revision-hash"},
 		}}
-	case !f.holds(v1alpha1.ConditionReconciling):
-		return []Finding{f.describe(ready.Message)}
+	case !f.isConditionTrue(v1alpha1.ConditionReconciling):
+		return []Finding{f.describeClusterFinding(ready.Message)}
 	}
-	return []Finding{{Cause: ready.Message, Step: "Wait. The operator is reconciling the cluster."}}
+	return []Finding{{Cause: ready.Message, Remedy: "Wait. The operator is reconciling the cluster."}}
 }
 
 // awaitsPodDeletion reports whether the latest spec takes effect only after the user deletes the pods.
-func (f *Facts) awaitsDeletion() bool {
+func (f *Facts) awaitsPodDeletion() bool {
 	u := f.Cluster.Spec.Update
-	return u != nil && u.Strategy == v1alpha1.UpdateOnDelete && !f.holds(v1alpha1.ConditionUpToDate) && !f.holds(v1alpha1.ConditionReconciling)
+	return u != nil && u.Strategy == v1alpha1.UpdateOnDelete && !f.isConditionTrue(v1alpha1.ConditionUpToDate) && !f.isConditionTrue(v1alpha1.ConditionReconciling)
 }
 
 func (f *Facts) operation() v1alpha1.OperationStatus {
@@ -120,54 +120,54 @@ func (f *Facts) operation() v1alpha1.OperationStatus {
 	return v1alpha1.OperationStatus{}
 }
 
-func restoring(r *v1alpha1.MetaStoreRestore) Finding {
+func runningRestoreFinding(r *v1alpha1.MetaStoreRestore) Finding {
 	if c := Condition(r.Status.Conditions, v1alpha1.ConditionStalled); c.Status == metav1.ConditionTrue {
 		return Finding{
-			Cause: fmt.Sprintf("restore %s is stalled: %s", r.Name, c.Message), Step: "Fix the cause, or delete the restore to cancel it.",
+			Cause: fmt.Sprintf("restore %s is stalled: %s", r.Name, c.Message), Remedy: "Fix the cause, or delete the restore to cancel it.",
 			Command: []string{"describe", "metastorerestore", r.Name},
 		}
 	}
-	return Finding{Cause: fmt.Sprintf("restore %s is in progress: %s", r.Name, Condition(r.Status.Conditions, v1alpha1.ConditionReady).Message), Step: "Wait for the restore to finish."}
+	return Finding{Cause: fmt.Sprintf("restore %s is in progress: %s", r.Name, Condition(r.Status.Conditions, v1alpha1.ConditionReady).Message), Remedy: "Wait for the restore to finish."}
 }
 
 // stalledFinding returns the remedy for a problem that the operator cannot fix by itself.
-func (f *Facts) stalled(c metav1.Condition) Finding {
+func (f *Facts) stalledFinding(c metav1.Condition) Finding {
 	switch c.Reason {
 	case plan.ReasonQuorumLost:
-		return f.quorumLost(c.Message)
+		return f.quorumLostFinding(c.Message)
 	case plan.ReasonDataGone, plan.ReasonDataForeign, plan.ReasonDataCorrupt, plan.ReasonVolumeLost, plan.ReasonNodeLost:
-		return f.dataLost(c)
+		return f.dataLostFinding(c)
 	case plan.ReasonNoSpace:
-		return f.quotaReached(c.Message)
+		return f.quotaExceededFinding(c.Message)
 	case plan.ReasonVolumeFull:
-		return f.volumeFull(c.Message, f.operation().Member)
+		return f.volumeFullFinding(c.Message, f.operation().Member)
 	case plan.ReasonForeignMember:
-		return f.foreignMember(c.Message)
+		return f.foreignMemberFinding(c.Message)
 	case plan.ReasonMemberStarting, plan.ReasonMemberUnhealthy:
-		if pods := f.pods(); len(pods) > 0 {
+		if pods := f.podFindings(); len(pods) > 0 {
 			return pods[0]
 		}
-		return Finding{Cause: c.Message, Step: "Check the members' logs.", Command: f.plugin("logs")}
-	case plan.ReasonConfigInvalid, plan.ReasonFormatTooNew, plan.ReasonClassMissing:
-		return f.edit(c.Message)
+		return Finding{Cause: c.Message, Remedy: "Check the members' logs.", Command: f.pluginCommand("logs")}
+	case plan.ReasonConfigInvalid, plan.ReasonFormatTooNew, plan.ReasonStorageClassMissing:
+		return f.editSpecFinding(c.Message)
 	}
-	return f.describe(c.Message)
+	return f.describeClusterFinding(c.Message)
 }
 
-func (f *Facts) describe(cause string) Finding {
-	return Finding{Cause: cause, Step: "Fix the cause. The cluster's events may have more details.", Command: []string{"describe", "metastorecluster", f.Cluster.Name}}
+func (f *Facts) describeClusterFinding(cause string) Finding {
+	return Finding{Cause: cause, Remedy: "Fix the cause. The cluster's events may have more details.", Command: []string{"describe", "metastorecluster", f.Cluster.Name}}
 }
 
 // conditionFindings reports the problems that can exist while the cluster is Ready.
-func (f *Facts) conditions() (all []Finding) {
+func (f *Facts) conditionFindings() (all []Finding) {
 	for _, conditionType := range []string{
 		v1alpha1.ConditionConfigValid, v1alpha1.ConditionTLSReady, v1alpha1.ConditionAuthReady,
 		v1alpha1.ConditionKeyspacesReady, v1alpha1.ConditionNetworkPolicyReady,
 	} {
 		c := f.Condition(conditionType)
-		warns := c.Reason == plan.ReasonExpiring
-		if warns || c.Status == metav1.ConditionFalse && !f.holds(v1alpha1.ConditionReconciling) && !f.Cluster.Spec.Hibernated {
-			all = append(all, f.describe(c.Message))
+		warns := c.Reason == plan.ReasonCertificateExpiring
+		if warns || c.Status == metav1.ConditionFalse && !f.isConditionTrue(v1alpha1.ConditionReconciling) && !f.Cluster.Spec.Hibernated {
+			all = append(all, f.describeClusterFinding(c.Message))
 		}
 	}
 	return all

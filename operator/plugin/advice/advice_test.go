@@ -61,14 +61,14 @@ func stalled(reason string) change {
 	return all(notReady(reason), set(v1alpha1.ConditionStalled, metav1.ConditionTrue, reason))
 }
 
-func doing(operation v1alpha1.OperationType, member string) change {
+func withOperation(operation v1alpha1.OperationType, member string) change {
 	return func(f *Facts) {
 		f.Cluster.Status.Operation = &v1alpha1.OperationStatus{Type: operation, Member: member}
 		set(v1alpha1.ConditionReconciling, metav1.ConditionTrue, "Working")(f)
 	}
 }
 
-func ended(code int32, reason string) change {
+func withTerminatedPod(code int32, reason string) change {
 	return func(f *Facts) {
 		f.Pods = append(f.Pods, corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "store-1"}, Spec: corev1.PodSpec{Containers: []corev1.Container{{
 			Name: "metastore", Resources: corev1.ResourceRequirements{Limits: f.Cluster.Spec.Resources.Limits},
@@ -80,9 +80,9 @@ func ended(code int32, reason string) change {
 }
 
 // withPVC adds the PVC of the terminated pod, last modified on the given day.
-func claim(changed int) change {
+func withPVC(changed int) change {
 	return func(f *Facts) {
-		f.Claims = []corev1.PersistentVolumeClaim{{
+		f.PVCs = []corev1.PersistentVolumeClaim{{
 			ObjectMeta: metav1.ObjectMeta{Name: "data-store-1", ManagedFields: []metav1.ManagedFieldsEntry{{Time: new(day(changed))}}},
 			Status:     corev1.PersistentVolumeClaimStatus{Capacity: corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("10Gi")}},
 		}}
@@ -100,7 +100,7 @@ func backup(name, clusterID string, made int) change {
 	}
 }
 
-func changesUntil(n int) change {
+func withArchiveUntil(n int) change {
 	return func(f *Facts) {
 		f.Schedules = []v1alpha1.MetaStoreBackupSchedule{{
 			ObjectMeta: metav1.ObjectMeta{Name: "nightly", ResourceVersion: "7"}, Status: v1alpha1.MetaStoreBackupScheduleStatus{Changes: &v1alpha1.ChangesStatus{Until: new(day(n))}},
@@ -123,8 +123,8 @@ func TestNextStep(t *testing.T) {
 	silent := all(stalled(plan.ReasonQuorumLost), down(plan.ReasonQuorumLost), left(3, 0, "store-0"))
 	lost := all(stalled(plan.ReasonQuorumLost), down(plan.ReasonDataLost), left(3, 2, "store-0"))
 	allLost := all(lost, left(3, 3, ""))
-	full := all(notReady(plan.ReasonVolumeFull), doing(v1alpha1.OperationReplace, "store-1"), ended(9, ""), claim(1))
-	damaged := all(stalled(plan.ReasonDataCorrupt), doing(v1alpha1.OperationReplace, "store-1"), ended(7, ""))
+	full := all(notReady(plan.ReasonVolumeFull), withOperation(v1alpha1.OperationReplace, "store-1"), withTerminatedPod(9, ""), withPVC(1))
+	damaged := all(stalled(plan.ReasonDataCorrupt), withOperation(v1alpha1.OperationReplace, "store-1"), withTerminatedPod(7, ""))
 	manual := func(f *Facts) { f.Cluster.Spec.Repair = &v1alpha1.RepairSpec{Mode: v1alpha1.RepairManual} }
 	for name, c := range map[string]struct {
 		change change
@@ -133,8 +133,8 @@ func TestNextStep(t *testing.T) {
 	}{
 		"healthy":         {all(), ""},
 		"no backup":       {func(f *Facts) { f.Cluster.Status.LastBackup = nil }, "team: metastore backup store --claim=store-backups --claim-size=10Gi"},
-		"late backup":     {all(changesUntil(1), set(v1alpha1.ConditionBackupCurrent, metav1.ConditionFalse, "Late")), "team: annotate --overwrite metastorebackupschedule nightly metastore.io/backup-now=7"},
-		"old certificate": {set(v1alpha1.ConditionTLSReady, metav1.ConditionTrue, plan.ReasonExpiring), "team: describe metastorecluster store"},
+		"late backup":     {all(withArchiveUntil(1), set(v1alpha1.ConditionBackupCurrent, metav1.ConditionFalse, "Late")), "team: annotate --overwrite metastorebackupschedule nightly metastore.io/backup-now=7"},
+		"old certificate": {set(v1alpha1.ConditionTLSReady, metav1.ConditionTrue, plan.ReasonCertificateExpiring), "team: describe metastorecluster store"},
 		"paused":          {all(lost, func(f *Facts) { f.Cluster.Spec.Paused = true }), "team: metastore resume store"},
 		"hibernated":      {all(notReady(plan.ReasonHibernated), func(f *Facts) { f.Cluster.Spec.Hibernated = true }), "team: metastore resume store"},
 
@@ -143,30 +143,30 @@ func TestNextStep(t *testing.T) {
 		"stopped operator": {func(f *Facts) { f.Operators[0].Status.ReadyReplicas, f.Operators[0].Spec.Replicas = 0, new(int32(0)) }, "system: scale deployment operator --replicas=1"},
 		"unseen spec":      {all(stalled(plan.ReasonNoSpace), func(f *Facts) { f.Cluster.Generation++ }), "team: metastore logs store --operator"},
 
-		"roll":           {all(notReady("Restarting"), doing(v1alpha1.OperationRoll, "store-1")), "Wait"},
+		"roll":           {all(notReady("Restarting"), withOperation(v1alpha1.OperationRoll, "store-1")), "Wait"},
 		"nobody at work": {notReady("SettingsDiffer"), "team: describe metastorecluster store"},
 		"roll by hand": {all(notReady("PodsOutdated"), set(v1alpha1.ConditionUpToDate, metav1.ConditionFalse, "PodsOutdated"), func(f *Facts) {
 			f.Cluster.Spec.Update = &v1alpha1.UpdateSpec{Strategy: v1alpha1.UpdateOnDelete}
 		}), "team: get pods --selector= --label-columns=controller-revision-hash"},
-		"automatic replacement": {all(notReady(plan.ReasonDataCorrupt), doing(v1alpha1.OperationReplace, "store-1"), ended(7, "")), "Wait"},
+		"automatic replacement": {all(notReady(plan.ReasonDataCorrupt), withOperation(v1alpha1.OperationReplace, "store-1"), withTerminatedPod(7, "")), "Wait"},
 		"manual replacement":    {all(damaged, manual), "team: metastore ctl store -- member remove a1"},
 		"stuck replacement":     {damaged, "team: describe metastorecluster store"},
-		"crash":                 {all(notReady(plan.ReasonMemberUnhealthy), ended(1, "Error")), "team: metastore logs store --member=store-1"},
-		"out of memory":         {all(notReady(plan.ReasonMemberUnhealthy), ended(137, "OOMKilled")), "team: metastore grow store --memory=8Gi"},
+		"crash":                 {all(notReady(plan.ReasonMemberUnhealthy), withTerminatedPod(1, "Error")), "team: metastore logs store --member=store-1"},
+		"out of memory":         {all(notReady(plan.ReasonMemberUnhealthy), withTerminatedPod(137, "OOMKilled")), "team: metastore grow store --memory=8Gi"},
 		"foreign member":        {all(stalled(plan.ReasonForeignMember), func(f *Facts) { f.ForeignMembers = []string{"ff"} }), "team: metastore ctl store -- member remove ff"},
 
-		"all volumes full":                     {all(silent, ended(9, ""), claim(1)), "team: metastore grow store --size=20Gi"},
-		"all out of memory":                    {all(silent, ended(137, "OOMKilled")), "team: metastore grow store --memory=8Gi"},
+		"all volumes full":                     {all(silent, withTerminatedPod(9, ""), withPVC(1)), "team: metastore grow store --size=20Gi"},
+		"all out of memory":                    {all(silent, withTerminatedPod(137, "OOMKilled")), "team: metastore grow store --memory=8Gi"},
 		"silent members":                       {all(silent, backup("b", "abc", 1)), "team: metastore members store"},
-		"silent members, one of which crashes": {all(silent, ended(7, "")), "team: metastore members store"},
+		"silent members, one of which crashes": {all(silent, withTerminatedPod(7, "")), "team: metastore members store"},
 		"a survivor, and a silent member":      {all(lost, func(f *Facts) { f.Cluster.Status.LostQuorum.Silent = 1 }), "team: metastore members store"},
-		"a survivor whose volume is full":      {all(lost, left(3, 2, ""), ended(9, ""), claim(1)), "team: metastore grow store --size=20Gi"},
+		"a survivor whose volume is full":      {all(lost, left(3, 2, ""), withTerminatedPod(9, ""), withPVC(1)), "team: metastore grow store --size=20Gi"},
 		"an older operator":                    {all(lost, func(f *Facts) { f.Cluster.Status.LostQuorum = nil }), "team: describe metastorecluster store"},
 		"one survivor":                         {all(lost, backup("b", "abc", 1)), "team: metastore recover store"},
-		"a survivor without a pod":             {all(lost, left(3, 2, ""), ended(7, ""), backup("b", "abc", 1)), "team: metastore members store"},
+		"a survivor without a pod":             {all(lost, left(3, 2, ""), withTerminatedPod(7, ""), backup("b", "abc", 1)), "team: metastore members store"},
 		"all lost":                             {all(allLost, backup("old", "abc", 1), backup("new", "abc", 2), backup("other", "def", 3)), "team: metastore restore store --backup=new --backup-first=false"},
-		"all lost, newer changes":              {all(allLost, backup("b", "abc", 1), changesUntil(2)), "team: metastore restore store --schedule=nightly --backup-first=false"},
-		"all lost, older changes":              {all(allLost, backup("b", "abc", 2), changesUntil(1)), "team: metastore restore store --backup=b --backup-first=false"},
+		"all lost, newer changes":              {all(allLost, backup("b", "abc", 1), withArchiveUntil(2)), "team: metastore restore store --schedule=nightly --backup-first=false"},
+		"all lost, older changes":              {all(allLost, backup("b", "abc", 2), withArchiveUntil(1)), "team: metastore restore store --backup=b --backup-first=false"},
 		"all lost, foreign backups":            {all(allLost, backup("b", "def", 1)), "team: metastore restore store"},
 		"all lost, no backup":                  {allLost, "No backup"},
 		"the only member lost":                 {all(stalled(plan.ReasonDataGone), down(plan.ReasonDataLost), left(1, 1, ""), manual, backup("b", "abc", 1)), "team: metastore restore store --backup=b --backup-first=false"},
@@ -178,14 +178,14 @@ func TestNextStep(t *testing.T) {
 		"quota that follows":    {all(stalled(plan.ReasonNoSpace), func(f *Facts) { f.Cluster.Spec.Storage.AutoGrow = &v1alpha1.AutoGrowSpec{} }), "team: edit metastorecluster store"},
 		"volume":                {full, "team: metastore grow store --size=20Gi"},
 		"volume that grows":     {all(full, func(f *Facts) { f.Cluster.Spec.Storage.Size = resource.MustParse("20Gi") }), "team: describe pvc data-store-1"},
-		"volume that has grown": {all(full, claim(3)), "Wait for the member to restart"},
+		"volume that has grown": {all(full, withPVC(3)), "Wait for the member to restart"},
 		"keyspace":              {fullKeyspace, "tenant: metastore grow --keyspace=blue --quota=2Gi"},
 		"keyspace that the operator has not seen full": {func(f *Facts) {
 			fullKeyspace(f)
 			f.Keyspaces[0].Status.Conditions, f.Keyspaces[0].Status.Keyspace = nil, "k"
-			f.Stored = []StoredKeyspace{{Name: "k", Alarms: []string{"NOSPACE"}}}
+			f.LiveKeyspaces = []LiveKeyspace{{Name: "k", Alarms: []string{"NOSPACE"}}}
 		}, "tenant: metastore grow --keyspace=blue --quota=2Gi"},
-		"keyspace without an object": {func(f *Facts) { f.Stored = []StoredKeyspace{{Name: "k", Alarms: []string{"NOSPACE"}}} }, "team: metastore keyspaces store"},
+		"keyspace without an object": {func(f *Facts) { f.LiveKeyspaces = []LiveKeyspace{{Name: "k", Alarms: []string{"NOSPACE"}}} }, "team: metastore keyspaces store"},
 		"keyspace at its limit": {all(fullKeyspace, func(f *Facts) {
 			f.Cluster.Spec.Keyspaces = &v1alpha1.KeyspacesSpec{Limits: &v1alpha1.KeyspaceLimits{Quota: new(resource.MustParse("1Gi"))}}
 		}), "tenant: describe metastorekeyspace blue"},
@@ -193,10 +193,10 @@ func TestNextStep(t *testing.T) {
 		f := healthy()
 		c.change(f)
 		got, isStep := "", false
-		if found := For(f); len(found) > 0 {
+		if found := Diagnose(f); len(found) > 0 {
 			got, isStep = found[0].Namespace+": "+strings.Join(found[0].Command, " "), found[0].Command == nil
 			if isStep {
-				got = found[0].Step
+				got = found[0].Remedy
 			}
 		}
 		if got != c.want && !(isStep && c.want != "" && strings.HasPrefix(got, c.want)) {

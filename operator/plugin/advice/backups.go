@@ -10,22 +10,22 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-func (f *Facts) backups() (all []Finding) {
-	if !f.holds(v1alpha1.ConditionAvailable) {
+func (f *Facts) backupFindings() (all []Finding) {
+	if !f.isConditionTrue(v1alpha1.ConditionAvailable) {
 		return nil
 	}
 	if c := f.Condition(v1alpha1.ConditionBackupCurrent); c.Status == metav1.ConditionFalse {
-		all = append(all, f.lateBackup(c))
+		all = append(all, f.overdueBackupFinding(c))
 	}
 	for _, s := range f.Schedules {
 		if c := Condition(s.Status.Conditions, v1alpha1.ConditionChangesCurrent); c.Status == metav1.ConditionFalse && !s.Spec.Suspend {
-			all = append(all, Finding{Cause: fmt.Sprintf("schedule %s: %s", s.Name, c.Message), Step: "Check the archiver's log.", Command: f.plugin("logs", "--backups")})
+			all = append(all, Finding{Cause: fmt.Sprintf("schedule %s: %s", s.Name, c.Message), Remedy: "Check the archiver's log.", Command: f.pluginCommand("logs", "--backups")})
 		}
 	}
-	if f.Cluster.Status.LastBackup == nil && len(f.Schedules) == 0 && len(f.CompleteBackups()) == 0 && f.holds(v1alpha1.ConditionReady) {
+	if f.Cluster.Status.LastBackup == nil && len(f.Schedules) == 0 && len(f.CompleteBackups()) == 0 && f.isConditionTrue(v1alpha1.ConditionReady) {
 		all = append(all, Finding{
-			Cause: "the cluster has no backup", Step: "Create a backup. This command also creates a PVC for it.",
-			Command: f.plugin("backup", "--claim="+f.Cluster.Name+"-backups", "--claim-size="+f.Cluster.Spec.Storage.Size.String()),
+			Cause: "the cluster has no backup", Remedy: "Create a backup. This command also creates a PVC for it.",
+			Command: f.pluginCommand("backup", "--claim="+f.Cluster.Name+"-backups", "--claim-size="+f.Cluster.Spec.Storage.Size.String()),
 		})
 	}
 	return all
@@ -33,20 +33,20 @@ func (f *Facts) backups() (all []Finding) {
 
 // overdueBackupFinding recommends triggering the schedule, because only the schedule's own backups satisfy
 // the BackupCurrent condition.
-func (f *Facts) lateBackup(c metav1.Condition) Finding {
+func (f *Facts) overdueBackupFinding(c metav1.Condition) Finding {
 	words := strings.FieldsFunc(c.Message, func(r rune) bool { return strings.ContainsRune(" ,;:", r) })
 	i := slices.IndexFunc(f.Schedules, func(s v1alpha1.MetaStoreBackupSchedule) bool {
 		return len(f.Schedules) == 1 || slices.Contains(words, s.Name)
 	})
 	if i < 0 {
-		return Finding{Cause: c.Message, Step: "Check the backup schedules.", Command: []string{"get", "metastorebackupschedules"}}
+		return Finding{Cause: c.Message, Remedy: "Check the backup schedules.", Command: []string{"get", "metastorebackupschedules"}}
 	}
 	s := f.Schedules[i]
 	if c.Reason == "ScheduleInvalid" {
-		return Finding{Cause: c.Message, Step: "Fix the schedule.", Command: []string{"edit", "metastorebackupschedule", s.Name}}
+		return Finding{Cause: c.Message, Remedy: "Fix the schedule.", Command: []string{"edit", "metastorebackupschedule", s.Name}}
 	}
 	return Finding{
-		Cause: c.Message, Step: "Trigger the schedule now. If the backup fails, `kubectl get metastorebackups` shows why.",
+		Cause: c.Message, Remedy: "Trigger the schedule now. If the backup fails, `kubectl get metastorebackups` shows why.",
 		Command: []string{"annotate", "--overwrite", "metastorebackupschedule", s.Name, v1alpha1.AnnotationBackupNow + "=" + s.ResourceVersion},
 	}
 }

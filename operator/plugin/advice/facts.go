@@ -22,11 +22,11 @@ type Facts struct {
 	Cluster *v1alpha1.MetaStoreCluster
 	// Pods and PVCs are those of the members.
 	Pods      []corev1.Pod
-	Claims    []corev1.PersistentVolumeClaim
+	PVCs      []corev1.PersistentVolumeClaim
 	Keyspaces []v1alpha1.MetaStoreKeyspace
 	// LiveKeyspaces is the keyspace state just read from a member. The operator refreshes each
 	// MetaStoreKeyspace only every few minutes.
-	Stored []StoredKeyspace
+	LiveKeyspaces []LiveKeyspace
 	// Backups, Schedules and Restores include only those of the whole cluster, not those of single keyspaces.
 	Backups   []v1alpha1.MetaStoreBackup
 	Schedules []v1alpha1.MetaStoreBackupSchedule
@@ -40,7 +40,7 @@ type Facts struct {
 }
 
 // LiveKeyspace is one line of the output of `metastore keyspace list --json`.
-type StoredKeyspace struct {
+type LiveKeyspace struct {
 	Name       string   `json:"name"`
 	Group      int      `json:"group"`
 	Keys       int64    `json:"keys,string"`
@@ -63,7 +63,7 @@ func Condition(all []metav1.Condition, conditionType string) metav1.Condition {
 	return metav1.Condition{}
 }
 
-func (f *Facts) holds(conditionType string) bool {
+func (f *Facts) isConditionTrue(conditionType string) bool {
 	return meta.IsStatusConditionTrue(f.Cluster.Status.Conditions, conditionType)
 }
 
@@ -80,8 +80,8 @@ func (f *Facts) CompleteBackups() []v1alpha1.MetaStoreBackup {
 
 // IsForeign reports whether a complete backup has a different cluster ID than the cluster.
 func (f *Facts) IsForeign(b *v1alpha1.MetaStoreBackup) bool {
-	own, its := f.Cluster.Status.ClusterID, b.Status.Manifest.ClusterID
-	return own != "" && its != "" && own != its
+	clusterID, backupClusterID := f.Cluster.Status.ClusterID, b.Status.Manifest.ClusterID
+	return clusterID != "" && backupClusterID != "" && clusterID != backupClusterID
 }
 
 // RunningRestore returns a restore that has neither completed nor failed, or nil if there is none.
@@ -104,19 +104,19 @@ func (f *Facts) Survivor() string {
 
 // HasUnreachableMembers reports whether unreachable members may still have data. It also returns true if the
 // operator is too old to report this.
-func (f *Facts) HasSilentMembers() bool {
+func (f *Facts) HasUnreachableMembers() bool {
 	q := f.Cluster.Status.LostQuorum
 	return q == nil || q.Silent > 0
 }
 
 // AllMembersLost reports whether the operator is certain that every member has lost its data.
-func (f *Facts) AllLost() bool {
+func (f *Facts) AllMembersLost() bool {
 	q := f.Cluster.Status.LostQuorum
 	return q != nil && q.Members > 0 && q.Lost == q.Members
 }
 
 // OperatorDown reports whether it is certain that no operator is running.
-func (f *Facts) LacksOperator() bool {
-	runs := slices.ContainsFunc(f.Operators, func(d appsv1.Deployment) bool { return d.Status.ReadyReplicas > 0 })
-	return !runs && (f.OperatorsKnown || len(f.Operators) > 0)
+func (f *Facts) OperatorDown() bool {
+	running := slices.ContainsFunc(f.Operators, func(d appsv1.Deployment) bool { return d.Status.ReadyReplicas > 0 })
+	return !running && (f.OperatorsKnown || len(f.Operators) > 0)
 }

@@ -12,41 +12,41 @@ import (
 
 // KeyspaceReadiness returns the Ready condition of a keyspace. An alarm read from a member overrides the
 // operator's report, which may be stale.
-func (f *Facts) Readiness(k *v1alpha1.MetaStoreKeyspace) metav1.Condition {
-	i := slices.IndexFunc(f.Stored, func(s StoredKeyspace) bool { return s.Name == k.Status.Keyspace })
-	if i < 0 || len(f.Stored[i].Alarms) == 0 {
+func (f *Facts) KeyspaceReadiness(k *v1alpha1.MetaStoreKeyspace) metav1.Condition {
+	i := slices.IndexFunc(f.LiveKeyspaces, func(s LiveKeyspace) bool { return s.Name == k.Status.Keyspace })
+	if i < 0 || len(f.LiveKeyspaces[i].Alarms) == 0 {
 		return Condition(k.Status.Conditions, v1alpha1.ConditionReady)
 	}
-	if slices.Contains(f.Stored[i].Alarms, string(v1alpha1.AlarmCorrupt)) {
+	if slices.Contains(f.LiveKeyspaces[i].Alarms, string(v1alpha1.AlarmCorrupt)) {
 		return metav1.Condition{Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonKeyspaceCorrupt, Message: "the members' data is inconsistent"}
 	}
 	return metav1.Condition{Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonKeyspaceFull, Message: "its quota is exceeded, so puts are rejected"}
 }
 
-func (f *Facts) keyspaces() (all []Finding) {
-	if !f.holds(v1alpha1.ConditionAvailable) { // the cluster's outage explains the state of every keyspace
+func (f *Facts) keyspaceFindings() (all []Finding) {
+	if !f.isConditionTrue(v1alpha1.ConditionAvailable) { // the cluster's outage explains the state of every keyspace
 		return nil
 	}
 	for _, k := range f.Keyspaces {
-		ready := f.Readiness(&k)
+		ready := f.KeyspaceReadiness(&k)
 		if ready.Status != metav1.ConditionFalse {
 			continue
 		}
 		finding := Finding{
-			Cause: fmt.Sprintf("keyspace %s/%s: %s", k.Namespace, k.Name, ready.Message), Step: "Inspect the keyspace.",
+			Cause: fmt.Sprintf("keyspace %s/%s: %s", k.Namespace, k.Name, ready.Message), Remedy: "Inspect the keyspace.",
 			Command: []string{"describe", "metastorekeyspace", k.Name}, Namespace: k.Namespace,
 		}
 		if quota := doubled(k.Status.QuotaBytes); ready.Reason == v1alpha1.ReasonKeyspaceFull && k.Status.QuotaBytes > 0 && f.allowsQuota(quota.Value()) {
-			finding.Step = "Increase its quota, or have its clients delete keys."
+			finding.Remedy = "Increase its quota, or have its clients delete keys."
 			finding.Command = []string{"metastore", "grow", "--keyspace=" + k.Name, "--quota=" + quota.String()}
 		}
 		all = append(all, finding)
 	}
-	for _, s := range f.Stored {
+	for _, s := range f.LiveKeyspaces {
 		if len(s.Alarms) > 0 && !slices.ContainsFunc(f.Keyspaces, func(k v1alpha1.MetaStoreKeyspace) bool { return k.Status.Keyspace == s.Name }) {
 			all = append(all, Finding{
-				Cause: fmt.Sprintf("keyspace %s has an active alarm: %s", s.Name, strings.Join(s.Alarms, " and ")),
-				Step:  "No MetaStoreKeyspace was found for this keyspace. Manage it with `metastore keyspace` in a member's container.", Command: f.plugin("keyspaces"),
+				Cause:  fmt.Sprintf("keyspace %s has an active alarm: %s", s.Name, strings.Join(s.Alarms, " and ")),
+				Remedy: "No MetaStoreKeyspace was found for this keyspace. Manage it with `metastore keyspace` in a member's container.", Command: f.pluginCommand("keyspaces"),
 			})
 		}
 	}

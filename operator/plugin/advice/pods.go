@@ -10,10 +10,10 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-const outOfMemory = "OOMKilled"
+const reasonOOMKilled = "OOMKilled"
 
 // ServerStatus returns the status of the pod's server container, or the zero value if it has none yet.
-func Server(pod *corev1.Pod) corev1.ContainerStatus {
+func ServerStatus(pod *corev1.Pod) corev1.ContainerStatus {
 	for _, s := range pod.Status.ContainerStatuses {
 		if s.Name == resources.Container {
 			return s
@@ -24,7 +24,7 @@ func Server(pod *corev1.Pod) corev1.ContainerStatus {
 
 // lastTermination returns how a stopped container terminated. It returns nil if the container is running or
 // has never run.
-func lastEnd(s corev1.ContainerStatus) *corev1.ContainerStateTerminated {
+func lastTermination(s corev1.ContainerStatus) *corev1.ContainerStateTerminated {
 	if s.State.Waiting != nil {
 		return s.LastTerminationState.Terminated
 	}
@@ -33,18 +33,18 @@ func lastEnd(s corev1.ContainerStatus) *corev1.ContainerStateTerminated {
 
 // PodProblem describes why a pod is not running. It returns "" if the pod is running, or is starting or
 // terminating normally.
-func Trouble(pod *corev1.Pod) string {
-	s := Server(pod)
-	end := lastEnd(s)
+func PodProblem(pod *corev1.Pod) string {
+	s := ServerStatus(pod)
+	terminated := lastTermination(s)
 	switch {
 	case pod.DeletionTimestamp != nil:
 		return ""
-	case end != nil && end.Reason == outOfMemory:
+	case terminated != nil && terminated.Reason == reasonOOMKilled:
 		return "ran out of memory"
-	case end != nil && end.ExitCode == plan.ExitVolumeFull:
+	case terminated != nil && terminated.ExitCode == plan.ExitVolumeFull:
 		return "exited because its volume is full"
-	case end != nil && end.ExitCode != 0:
-		return fmt.Sprintf("exited with code %d", end.ExitCode)
+	case terminated != nil && terminated.ExitCode != 0:
+		return fmt.Sprintf("exited with code %d", terminated.ExitCode)
 	case s.State.Waiting != nil && !slices.Contains([]string{"ContainerCreating", "PodInitializing"}, s.State.Waiting.Reason):
 		return fmt.Sprintf("cannot start: %s: %s", s.State.Waiting.Reason, s.State.Waiting.Message)
 	}
@@ -56,22 +56,22 @@ func Trouble(pod *corev1.Pod) string {
 	return ""
 }
 
-func (f *Facts) pods() (all []Finding) {
+func (f *Facts) podFindings() (all []Finding) {
 	for _, pod := range f.Pods {
-		trouble := Trouble(&pod)
-		if trouble == "" {
+		problem := PodProblem(&pod)
+		if problem == "" {
 			continue
 		}
-		finding := Finding{Cause: pod.Name + " " + trouble, Step: "Check the pod's events.", Command: []string{"describe", "pod", pod.Name}}
-		switch end := lastEnd(Server(&pod)); {
-		case end != nil && end.ExitCode == plan.ExitVolumeFull:
-			finding = f.volumeFull(finding.Cause, pod.Name)
-			finding.lacksRoom = true
-		case end != nil && end.Reason == outOfMemory && memoryLimit(&pod) > 0:
-			finding.Step, finding.Command = "Increase the members' memory limit.", f.plugin("grow", "--memory="+doubled(memoryLimit(&pod)).String())
-			finding.lacksRoom = true
-		case end != nil:
-			finding.Step, finding.Command = "Check its log. The last line shows the reason.", f.plugin("logs", "--member="+pod.Name)
+		finding := Finding{Cause: pod.Name + " " + problem, Remedy: "Check the pod's events.", Command: []string{"describe", "pod", pod.Name}}
+		switch terminated := lastTermination(ServerStatus(&pod)); {
+		case terminated != nil && terminated.ExitCode == plan.ExitVolumeFull:
+			finding = f.volumeFullFinding(finding.Cause, pod.Name)
+			finding.needsResources = true
+		case terminated != nil && terminated.Reason == reasonOOMKilled && memoryLimit(&pod) > 0:
+			finding.Remedy, finding.Command = "Increase the members' memory limit.", f.pluginCommand("grow", "--memory="+doubled(memoryLimit(&pod)).String())
+			finding.needsResources = true
+		case terminated != nil:
+			finding.Remedy, finding.Command = "Check its log. The last line shows the reason.", f.pluginCommand("logs", "--member="+pod.Name)
 		}
 		all = append(all, finding)
 	}

@@ -14,7 +14,7 @@ import (
 
 // quotaHeadroomFactor is the recommended volume size as a multiple of the quota. With the Memory engine, it
 // also applies to the memory limit.
-const roomFactor = 3
+const quotaHeadroomFactor = 3
 
 // doubled returns twice the size, rounded up to whole MiB.
 func doubled(bytes int64) *resource.Quantity {
@@ -24,53 +24,53 @@ func doubled(bytes int64) *resource.Quantity {
 
 // quotaExceededFinding recommends doubling the quota, and also increasing the volume size and memory limit if
 // the new quota requires it.
-func (f *Facts) quotaReached(cause string) Finding {
+func (f *Facts) quotaExceededFinding(cause string) Finding {
 	spec, tuned := f.Cluster.Spec.DeepCopy(), f.Cluster.Status.EffectiveTuning
 	if spec.Server == nil {
 		spec.Server = &v1alpha1.ServerSpec{}
 	}
 	followsVolume := spec.Storage.AutoGrow != nil && spec.Server.QuotaBackendBytes == nil // an explicit quota would stop growing with the volume
-	awaitsRestart := !f.holds(v1alpha1.ConditionUpToDate)                                 // a larger quota may already be rolling out
+	awaitsRestart := !f.isConditionTrue(v1alpha1.ConditionUpToDate)                       // a larger quota may already be rolling out
 	if tuned == nil || followsVolume || awaitsRestart {
-		return f.edit(cause)
+		return f.editSpecFinding(cause)
 	}
 	quota := doubled(tuned.QuotaBackendBytes)
-	room := resource.NewQuantity(roomFactor*quota.Value(), resource.BinarySI)
+	requiredSize := resource.NewQuantity(quotaHeadroomFactor*quota.Value(), resource.BinarySI)
 	spec.Server.QuotaBackendBytes = quota
 	args := []string{"--quota=" + quota.String()}
-	if tuning.Lowered(spec) != "" {
-		spec.Storage.Size, args = *room, append(args, "--size="+room.String())
+	if tuning.QuotaCapMessage(spec) != "" {
+		spec.Storage.Size, args = *requiredSize, append(args, "--size="+requiredSize.String())
 	}
 	if _, err := tuning.Derive(spec); err != nil {
-		args = append(args, "--memory="+room.String())
+		args = append(args, "--memory="+requiredSize.String())
 	}
-	return Finding{Cause: cause, Step: "Increase the cluster's quota, or delete keys. Changing the quota triggers a rolling restart.", Command: f.plugin("grow", args...)}
+	return Finding{Cause: cause, Remedy: "Increase the cluster's quota, or delete keys. Changing the quota triggers a rolling restart.", Command: f.pluginCommand("grow", args...)}
 }
 
 // volumeFullFinding recommends doubling the volume size, unless the volume may have been expanded since the
 // member exited. The check matters because volumes cannot be shrunk.
-func (f *Facts) volumeFull(cause, member string) Finding {
+func (f *Facts) volumeFullFinding(cause, member string) Finding {
 	name := resources.DataVolume + "-" + member
-	i := slices.IndexFunc(f.Claims, func(c corev1.PersistentVolumeClaim) bool { return c.Name == name })
+	i := slices.IndexFunc(f.PVCs, func(c corev1.PersistentVolumeClaim) bool { return c.Name == name })
 	if i < 0 || f.Cluster.Spec.Storage.AutoGrow != nil {
-		return f.edit(cause)
+		return f.editSpecFinding(cause)
 	}
-	capacity := f.Claims[i].Status.Capacity.Storage()
+	capacity := f.PVCs[i].Status.Capacity.Storage()
 	if capacity.Cmp(f.Cluster.Spec.Storage.Size) < 0 {
 		step := "Wait for the volume to be expanded. The PVC shows the progress."
-		if f.Claims[i].Spec.Resources.Requests.Storage().Cmp(f.Cluster.Spec.Storage.Size) < 0 {
+		if f.PVCs[i].Spec.Resources.Requests.Storage().Cmp(f.Cluster.Spec.Storage.Size) < 0 {
 			step = "The PVC does not request the size in the spec yet. If this persists, set allowVolumeExpansion on its StorageClass."
 		}
-		return Finding{Cause: cause, Step: step, Command: []string{"describe", "pvc", name}}
+		return Finding{Cause: cause, Remedy: step, Command: []string{"describe", "pvc", name}}
 	}
 	for _, pod := range f.Pods {
-		end := lastEnd(Server(&pod))
-		if pod.Name == member && (end == nil || changedAfter(&f.Claims[i].ObjectMeta, end.FinishedAt)) {
-			return Finding{Cause: cause, Step: "Wait for the member to restart, which can take five minutes. Its volume may have been " +
+		terminated := lastTermination(ServerStatus(&pod))
+		if pod.Name == member && (terminated == nil || changedAfter(&f.PVCs[i].ObjectMeta, terminated.FinishedAt)) {
+			return Finding{Cause: cause, Remedy: "Wait for the member to restart, which can take five minutes. Its volume may have been " +
 				"expanded since it exited."}
 		}
 	}
-	return Finding{Cause: cause, Step: "Increase the members' volume size.", Command: f.plugin("grow", "--size="+doubled(capacity.Value()).String())}
+	return Finding{Cause: cause, Remedy: "Increase the members' volume size.", Command: f.pluginCommand("grow", "--size="+doubled(capacity.Value()).String())}
 }
 
 func changedAfter(object *metav1.ObjectMeta, t metav1.Time) bool {

@@ -21,7 +21,7 @@ type Bundle struct {
 	zip     *zip.Writer
 	missing []string
 	// writeErr is the first write error.
-	failed error
+	writeErr error
 }
 
 // New creates a Bundle that writes to w.
@@ -38,26 +38,26 @@ func (b *Bundle) Add(name string, content []byte, readErr error) {
 }
 
 func (b *Bundle) write(name, content string) {
-	if b.failed != nil {
+	if b.writeErr != nil {
 		return
 	}
 	w, err := b.zip.CreateHeader(&zip.FileHeader{Name: name, Method: zip.Deflate, Modified: time.Now()})
 	if err == nil {
 		_, err = io.WriteString(w, content)
 	}
-	b.failed = err
+	b.writeErr = err
 }
 
 // MissingCount returns the number of items that could not be collected.
-func (b *Bundle) Missing() int { return len(b.missing) }
+func (b *Bundle) MissingCount() int { return len(b.missing) }
 
 // Close finishes the zip file and returns the first write error.
 func (b *Bundle) Close() error {
 	if len(b.missing) > 0 {
 		b.Add(MissingFile, []byte(strings.Join(b.missing, "")), nil)
 	}
-	if b.failed != nil {
-		return b.failed
+	if b.writeErr != nil {
+		return b.writeErr
 	}
 	return b.zip.Close()
 }

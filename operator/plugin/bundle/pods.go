@@ -16,7 +16,7 @@ import (
 
 const (
 	// maxLogLines is the number of most recent lines collected from each log.
-	logLines = 20_000
+	maxLogLines = 20_000
 	// logTimeout limits the time spent reading one log.
 	logTimeout = time.Minute
 )
@@ -32,16 +32,16 @@ func (c *Collector) addLogs(ctx context.Context, pod *corev1.Pod) {
 		ctx, cancel := context.WithTimeout(ctx, logTimeout)
 		defer cancel()
 		var content []byte
-		log, err := c.API.Log(ctx, pod, kubeapi.LogOptions{Container: container, Previous: previous, TailLines: logLines})
+		log, err := c.API.Log(ctx, pod, kubeapi.LogOptions{Container: container, Previous: previous, TailLines: maxLogLines})
 		if err == nil {
 			defer log.Close()
 			content, err = io.ReadAll(log)
 		}
 		file = path.Join("logs", pod.Namespace, file)
 		if len(content) > 0 && err != nil { // keep the partial log
-			c.To.Add(file, content, nil)
+			c.Bundle.Add(file, content, nil)
 		}
-		c.To.Add(file, content, err)
+		c.Bundle.Add(file, content, err)
 	}
 	add(pod.Name+".log", false)
 	if slices.ContainsFunc(pod.Status.ContainerStatuses, func(s corev1.ContainerStatus) bool { return s.Name == container && s.RestartCount > 0 }) {
@@ -66,6 +66,6 @@ func (c *Collector) addMetrics(ctx context.Context, pod *corev1.Pod) {
 	}
 	if port != 0 {
 		page, err := c.API.Fetch(ctx, pod, port, "/metrics")
-		c.To.Add(path.Join("metrics", pod.Namespace, pod.Name+".txt"), page, err)
+		c.Bundle.Add(path.Join("metrics", pod.Namespace, pod.Name+".txt"), page, err)
 	}
 }

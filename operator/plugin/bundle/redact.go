@@ -15,12 +15,12 @@ import (
 var (
 	// safeAnnotation matches MetaStore's annotations and those that Kubernetes and Helm use for their own
 	// bookkeeping.
-	knownAnnotation = regexp.MustCompile(`^(metastore\.io|(pv|volume|volume\.beta|storageclass|deployment|batch|endpoints)\.kubernetes\.io|meta\.helm\.sh)/`)
-	knownVariables  = []string{"GOMEMLIMIT", "GOGC", "GOMAXPROCS", "TMPDIR"}
+	safeAnnotation = regexp.MustCompile(`^(metastore\.io|(pv|volume|volume\.beta|storageclass|deployment|batch|endpoints)\.kubernetes\.io|meta\.helm\.sh)/`)
+	safeEnvVars    = []string{"GOMEMLIMIT", "GOGC", "GOMAXPROCS", "TMPDIR"}
 	// ownContainers are the names of the main containers of members, Jobs, archivers and the operator.
 	ownContainers = []string{resources.Container, resources.OperatorContainer}
 	// safeSidecarFields are the fields that are kept for other containers and their statuses.
-	shownOfOthers = []string{"name", "image", "resources", "ports", "volumeMounts", "restartPolicy", "ready", "restartCount"}
+	safeSidecarFields = []string{"name", "image", "resources", "ports", "volumeMounts", "restartPolicy", "ready", "restartCount"}
 	// driverOptions are the fields of volumes and StorageClasses that hold opaque settings for the storage
 	// driver.
 	driverOptions = []string{"volumeAttributes", "parameters", "options", "mountOptions", "gitRepo"}
@@ -51,7 +51,7 @@ func redact(field string, value any) any {
 	case map[string]any:
 		delete(v, "managedFields")
 		for name := range v {
-			if isHidden(field, v, name) {
+			if isSensitive(field, v, name) {
 				v[name] = removed
 			} else {
 				v[name] = redact(name, v[name])
@@ -62,19 +62,19 @@ func redact(field string, value any) any {
 }
 
 // isSensitive reports whether object[name] must be removed. field is the name of the field that holds object.
-func isHidden(field string, object map[string]any, name string) bool {
-	own, _ := object["name"].(string)
+func isSensitive(field string, object map[string]any, name string) bool {
+	objectName, _ := object["name"].(string)
 	switch field {
 	case "annotations":
-		return !knownAnnotation.MatchString(name) || strings.HasSuffix(name, "/mount-options")
+		return !safeAnnotation.MatchString(name) || strings.HasSuffix(name, "/mount-options")
 	case "env":
-		return name == "value" && !slices.Contains(knownVariables, own)
+		return name == "value" && !slices.Contains(safeEnvVars, objectName)
 	case "httpHeaders":
 		return name == "value"
 	case "exec": // the operator creates no exec probes or hooks
 		return true
 	case "containers", "initContainers", "ephemeralContainers", "containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses":
-		return !slices.Contains(ownContainers, own) && !slices.Contains(shownOfOthers, name)
+		return !slices.Contains(ownContainers, objectName) && !slices.Contains(safeSidecarFields, name)
 	}
 	return slices.Contains(driverOptions, name)
 }

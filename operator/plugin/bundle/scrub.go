@@ -11,15 +11,15 @@ const removed = "REMOVED"
 
 // keyLabelPattern matches the words that precede a key in the server's output. The server prints keys in
 // slow-request logs and in some errors, always as a Go-quoted string after one of these words.
-const beforeKey = `\b((?:key|range_end|attach):? ?)`
+const keyLabelPattern = `\b((?:key|range_end|attach):? ?)`
 
 var (
 	// quotedKey matches a quoted key, even if it is truncated.
-	quotedKey = regexp.MustCompile(beforeKey + `"(?:[^"\\]|\\.)*(?:"|\\?$)`)
+	quotedKey = regexp.MustCompile(keyLabelPattern + `"(?:[^"\\]|\\.)*(?:"|\\?$)`)
 	// doubleQuotedKey matches a key in text that was quoted a second time. The end of such a key is
 	// ambiguous, so the match extends to the end of the text.
-	requotedKey = regexp.MustCompile(`(?s)` + beforeKey + `\\+".*`)
-	jsonString  = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+	doubleQuotedKey = regexp.MustCompile(`(?s)` + keyLabelPattern + `\\+".*`)
+	jsonString      = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 )
 
 // scrub removes the store's keys from text.
@@ -27,7 +27,7 @@ func scrub(text string) string {
 	if !strings.Contains(text, `"`) {
 		return text
 	}
-	return requotedKey.ReplaceAllString(quotedKey.ReplaceAllString(text, "${1}"+removed), "${1}"+removed)
+	return doubleQuotedKey.ReplaceAllString(quotedKey.ReplaceAllString(text, "${1}"+removed), "${1}"+removed)
 }
 
 // scrubLines applies scrub to each line of text. If a line ends with a JSON object, the object remains valid

@@ -31,14 +31,14 @@ const (
 	// fieldManager is the field manager name for the plugin's writes.
 	fieldManager = "kubectl-metastore"
 	// requestTimeout limits each non-streaming request to the API server.
-	callTimeout = 30 * time.Second
+	requestTimeout = 30 * time.Second
 )
 
 // Client is a client for one API server. It is safe for concurrent use.
 type Client struct {
-	config  *rest.Config
-	objects dynamic.Interface
-	raw     rest.Interface
+	config        *rest.Config
+	dynamicClient dynamic.Interface
+	restClient    rest.Interface
 }
 
 // New creates a client. It does not connect to the API server.
@@ -49,56 +49,56 @@ func New(config *rest.Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create a client from the kubeconfig: %w", err)
 	}
-	return &Client{config: config, objects: dynamic.New(raw), raw: raw}, nil
+	return &Client{config: config, dynamicClient: dynamic.New(raw), restClient: raw}, nil
 }
 
 // Version returns the API server's /version response.
 func (c *Client) Version(ctx context.Context) ([]byte, error) {
-	text, err := c.raw.Get().AbsPath("/version").Timeout(callTimeout).DoRaw(ctx)
-	return text, explain("get the Kubernetes version", err)
+	text, err := c.restClient.Get().AbsPath("/version").Timeout(requestTimeout).DoRaw(ctx)
+	return text, wrapError("get the Kubernetes version", err)
 }
 
 // Resource is an API resource whose objects have the Go type T.
-type Kind[T any] schema.GroupVersionResource
+type Resource[T any] schema.GroupVersionResource
 
 // The resources that the plugin accesses as typed objects.
 var (
-	Clusters    = Kind[v1alpha1.MetaStoreCluster](v1alpha1.GroupVersion.WithResource("metastoreclusters"))
-	Keyspaces   = Kind[v1alpha1.MetaStoreKeyspace](v1alpha1.GroupVersion.WithResource("metastorekeyspaces"))
-	Backups     = Kind[v1alpha1.MetaStoreBackup](v1alpha1.GroupVersion.WithResource("metastorebackups"))
-	Schedules   = Kind[v1alpha1.MetaStoreBackupSchedule](v1alpha1.GroupVersion.WithResource("metastorebackupschedules"))
-	Restores    = Kind[v1alpha1.MetaStoreRestore](v1alpha1.GroupVersion.WithResource("metastorerestores"))
-	Pods        = Kind[corev1.Pod](corev1.SchemeGroupVersion.WithResource("pods"))
-	Claims      = Kind[corev1.PersistentVolumeClaim](corev1.SchemeGroupVersion.WithResource("persistentvolumeclaims"))
-	Secrets     = Kind[corev1.Secret](corev1.SchemeGroupVersion.WithResource("secrets"))
-	Deployments = Kind[appsv1.Deployment](appsv1.SchemeGroupVersion.WithResource("deployments"))
+	Clusters    = Resource[v1alpha1.MetaStoreCluster](v1alpha1.GroupVersion.WithResource("metastoreclusters"))
+	Keyspaces   = Resource[v1alpha1.MetaStoreKeyspace](v1alpha1.GroupVersion.WithResource("metastorekeyspaces"))
+	Backups     = Resource[v1alpha1.MetaStoreBackup](v1alpha1.GroupVersion.WithResource("metastorebackups"))
+	Schedules   = Resource[v1alpha1.MetaStoreBackupSchedule](v1alpha1.GroupVersion.WithResource("metastorebackupschedules"))
+	Restores    = Resource[v1alpha1.MetaStoreRestore](v1alpha1.GroupVersion.WithResource("metastorerestores"))
+	Pods        = Resource[corev1.Pod](corev1.SchemeGroupVersion.WithResource("pods"))
+	PVCs        = Resource[corev1.PersistentVolumeClaim](corev1.SchemeGroupVersion.WithResource("persistentvolumeclaims"))
+	Secrets     = Resource[corev1.Secret](corev1.SchemeGroupVersion.WithResource("secrets"))
+	Deployments = Resource[appsv1.Deployment](appsv1.SchemeGroupVersion.WithResource("deployments"))
 )
 
 // Unstructured is any resource, with objects in unstructured form.
-type Untyped = Kind[unstructured.Unstructured]
+type Unstructured = Resource[unstructured.Unstructured]
 
 // do performs one request and converts the response to T.
-func (k Kind[T]) do(ctx context.Context, c *Client, namespace, verb, name string,
+func (k Resource[T]) do(ctx context.Context, c *Client, namespace, verb, name string,
 	call func(context.Context, dynamic.ResourceInterface) (*unstructured.Unstructured, error)) (*T, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	u, err := call(ctx, c.objects.Resource(schema.GroupVersionResource(k)).Namespace(namespace))
+	u, err := call(ctx, c.dynamicClient.Resource(schema.GroupVersionResource(k)).Namespace(namespace))
 	if err != nil {
-		return nil, explain(fmt.Sprintf("%s %s/%s", verb, k.Resource, name), err)
+		return nil, wrapError(fmt.Sprintf("%s %s/%s", verb, k.Resource, name), err)
 	}
 	object := new(T)
 	return object, runtime.DefaultUnstructuredConverter.FromUnstructured(u.Object, object)
 }
 
 // Get reads an object.
-func (k Kind[T]) Get(ctx context.Context, c *Client, namespace, name string) (*T, error) {
+func (k Resource[T]) Get(ctx context.Context, c *Client, namespace, name string) (*T, error) {
 	return k.do(ctx, c, namespace, "read", name, func(ctx context.Context, r dynamic.ResourceInterface) (*unstructured.Unstructured, error) {
 		return r.Get(ctx, name, metav1.GetOptions{})
 	})
 }
 
 // Create creates an object. The object's TypeMeta must be set.
-func (k Kind[T]) Create(ctx context.Context, c *Client, object *T) (*T, error) {
+func (k Resource[T]) Create(ctx context.Context, c *Client, object *T) (*T, error) {
 	content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(object)
 	if err != nil {
 		return nil, err
@@ -111,7 +111,7 @@ func (k Kind[T]) Create(ctx context.Context, c *Client, object *T) (*T, error) {
 }
 
 // PatchSpec applies fields to the object's spec as a JSON merge patch.
-func (k Kind[T]) ChangeSpec(ctx context.Context, c *Client, namespace, name string, fields map[string]any) (*T, error) {
+func (k Resource[T]) PatchSpec(ctx context.Context, c *Client, namespace, name string, fields map[string]any) (*T, error) {
 	patch, err := json.Marshal(map[string]any{"spec": fields})
 	if err != nil {
 		return nil, err
@@ -122,15 +122,15 @@ func (k Kind[T]) ChangeSpec(ctx context.Context, c *Client, namespace, name stri
 }
 
 // List returns the objects that match a label selector. An empty namespace means all namespaces.
-func (k Kind[T]) List(ctx context.Context, c *Client, namespace, selector string) ([]T, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+func (k Resource[T]) List(ctx context.Context, c *Client, namespace, selector string) ([]T, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	list, err := c.objects.Resource(schema.GroupVersionResource(k)).Namespace(namespace).List(ctx, metav1.ListOptions{LabelSelector: selector})
+	list, err := c.dynamicClient.Resource(schema.GroupVersionResource(k)).Namespace(namespace).List(ctx, metav1.ListOptions{LabelSelector: selector})
 	if apierrors.IsNotFound(err) && k.Group == v1alpha1.GroupVersion.Group {
 		return nil, fmt.Errorf("list %s: %w; install or upgrade the MetaStore operator, or select another Kubernetes cluster with --context", k.Resource, err)
 	}
 	if err != nil {
-		return nil, explain("list "+k.Resource, err)
+		return nil, wrapError("list "+k.Resource, err)
 	}
 	objects := make([]T, len(list.Items))
 	for i, u := range list.Items {
@@ -142,8 +142,8 @@ func (k Kind[T]) List(ctx context.Context, c *Client, namespace, selector string
 }
 
 // wrapError adds the failed step and advice for the user to err. It returns nil if err is nil.
-func explain(step string, err error) error {
-	var unreached *url.Error
+func wrapError(step string, err error) error {
+	var urlErr *url.Error
 	advice := ""
 	switch {
 	case err == nil:
@@ -153,7 +153,7 @@ func explain(step string, err error) error {
 		advice = "; ask your Kubernetes administrator for this permission"
 	case apierrors.IsUnauthorized(err):
 		advice = "; log in again"
-	case errors.As(err, &unreached):
+	case errors.As(err, &urlErr):
 		advice = "; check that kubectl can reach the API server, or select another Kubernetes cluster with --context"
 	}
 	return fmt.Errorf("%s: %w%s", step, err, advice)

@@ -20,7 +20,7 @@ import (
 const maxFetchBytes = 32 << 20
 
 func (c *Client) podRequest(verb string, pod *corev1.Pod, subresource string) *rest.Request {
-	return c.raw.Verb(verb).AbsPath("/api/v1/namespaces", pod.Namespace, "pods", pod.Name, subresource)
+	return c.restClient.Verb(verb).AbsPath("/api/v1/namespaces", pod.Namespace, "pods", pod.Name, subresource)
 }
 
 // LogOptions selects the part of a log to read. Each line is prefixed with a timestamp and a space.
@@ -43,7 +43,7 @@ func (c *Client) Log(ctx context.Context, pod *corev1.Pod, o LogOptions) (io.Rea
 		r.Param("tailLines", strconv.FormatInt(o.TailLines, 10))
 	}
 	log, err := r.Stream(ctx)
-	return log, explain("read the log of "+pod.Name, err)
+	return log, wrapError("read the log of "+pod.Name, err)
 }
 
 // Streams holds a command's stdin, stdout and stderr. In may be nil.
@@ -64,7 +64,7 @@ func (c *Client) Exec(ctx context.Context, pod *corev1.Pod, container string, co
 	if err == nil {
 		err = executor.StreamWithContext(ctx, remotecommand.StreamOptions{Stdin: s.In, Stdout: s.Out, Stderr: s.Err})
 	}
-	return explain("run a command in "+pod.Name, err)
+	return wrapError("run a command in "+pod.Name, err)
 }
 
 // executor returns an executor that tries WebSockets and falls back to SPDY, as kubectl does.
@@ -84,9 +84,9 @@ func (c *Client) executor(r *rest.Request) (remotecommand.Executor, error) {
 
 // Fetch sends an HTTP GET request to a port of a pod and returns the response body. It uses port forwarding,
 // because a NetworkPolicy may block the API server's pod proxy.
-func (c *Client) Fetch(ctx context.Context, pod *corev1.Pod, port int32, path string) (page []byte, err error) {
-	defer func() { err = explain(fmt.Sprintf("get %s from %s", path, pod.Name), err) }()
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+func (c *Client) Fetch(ctx context.Context, pod *corev1.Pod, port int32, path string) (body []byte, err error) {
+	defer func() { err = wrapError(fmt.Sprintf("get %s from %s", path, pod.Name), err) }()
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel() // also stops the port forwarding
 	local, err := c.forward(ctx, pod, port)
 	if err != nil {

@@ -26,10 +26,10 @@ const BufferBytes = 256 << 10
 const decoderMemoryBytes = 64 << 20
 
 // Encode compresses r, encrypts the result if there are recipients, and writes it to w.
-func Encode(w io.Writer, r io.Reader, compression string, to []age.Recipient) (err error) {
+func Encode(w io.Writer, r io.Reader, compression string, recipients []age.Recipient) (err error) {
 	var closers []io.Closer
-	if len(to) > 0 {
-		e, err := age.Encrypt(w, to...)
+	if len(recipients) > 0 {
+		e, err := age.Encrypt(w, recipients...)
 		if err != nil {
 			return fmt.Errorf("encrypt: %w", err)
 		}
@@ -51,9 +51,9 @@ func Encode(w io.Writer, r io.Reader, compression string, to []age.Recipient) (e
 
 // Decode returns a reader that decrypts and decompresses r, reversing Encode. The caller must close the
 // reader.
-func Decode(r io.Reader, compression, encryption string, keys []age.Identity) (io.ReadCloser, error) {
+func Decode(r io.Reader, compression, encryption string, identities []age.Identity) (io.ReadCloser, error) {
 	if encryption == Age {
-		plain, err := age.Decrypt(r, keys...)
+		plain, err := age.Decrypt(r, identities...)
 		if err != nil {
 			return nil, fmt.Errorf("decrypt: %w", err)
 		}

@@ -29,18 +29,18 @@ const (
 	maxParts  = 9_000
 	// maxAttempts is how often a request is sent when the network or the object store fails. maxProbeAttempts
 	// is the limit for the first request, when failing early loses no work.
-	storageRetries = 12
-	firstRetries   = 4
+	maxAttempts      = 12
+	maxProbeAttempts = 4
 	// maxRetryBackoff is the longest delay between two attempts. An object store that is overloaded or
 	// restarting needs about a minute in total.
-	longestPause = 10 * time.Second
+	maxRetryBackoff = 10 * time.Second
 	// responseHeaderTimeout limits how long the object store may take to start its response.
-	replyTimeout = time.Minute
+	responseHeaderTimeout = time.Minute
 	// conflictRetryDelay is the delay before a manifest is uploaded again after an HTTP 409 response.
-	conflictPause = time.Second
+	conflictRetryDelay = time.Second
 )
 
-func init() { minio.DefaultRetryCap = longestPause } // minio has no per-client option for this
+func init() { minio.DefaultRetryCap = maxRetryBackoff } // minio has no per-client option for this
 
 // bucket is a Store in an S3-compatible object store.
 type bucket struct {
@@ -50,7 +50,7 @@ type bucket struct {
 	// candidates holds one client per possible region, in the order in which Check tries them. active is the
 	// first one that succeeded; until Check has run, it is the last candidate.
 	candidates []*regionClient
-	chosen     atomic.Pointer[regionClient]
+	active     atomic.Pointer[regionClient]
 }
 
 func newBucket(name, prefix string, o S3) (b *bucket, err error) {
@@ -61,7 +61,7 @@ func newBucket(name, prefix string, o S3) (b *bucket, err error) {
 	if b.transport, b.candidates, err = o.clients(); err != nil {
 		return nil, err
 	}
-	b.chosen.Store(b.candidates[len(b.candidates)-1])
+	b.active.Store(b.candidates[len(b.candidates)-1])
 	return b, nil
 }
 
@@ -69,17 +69,17 @@ func (b *bucket) String() string {
 	return strings.TrimSuffix("s3://"+b.name+"/"+b.prefix, "/")
 }
 
-func (b *bucket) client() *minio.Client { return b.chosen.Load().patient }
+func (b *bucket) client() *minio.Client { return b.active.Load().client }
 
 // isGCS reports whether the bucket is in Google Cloud Storage. Objects are uploaded there in a single
 // request, which cannot be retried and should not stall.
-func (b *bucket) isGoogles() bool { return s3utils.IsGoogleEndpoint(*b.client().EndpointURL()) }
+func (b *bucket) isGCS() bool { return s3utils.IsGoogleEndpoint(*b.client().EndpointURL()) }
 
 func (b *bucket) key(name string) string { return path.Join(b.prefix, name) }
 
 // rootPrefix returns the key prefix shared by all backups. A bucket policy may restrict listing to this
 // prefix.
-func (b *bucket) folder() string {
+func (b *bucket) rootPrefix() string {
 	if b.prefix == "" {
 		return ""
 	}
@@ -90,27 +90,27 @@ func (b *bucket) LocalPath(string) (string, bool) { return "", false }
 
 // Check implements Store. It also selects the region; see S3.regions.
 func (b *bucket) Check(ctx context.Context, _ bool) error {
-	var failures error
+	var errs error
 	for _, c := range b.candidates {
 		err := b.probe(ctx, c)
 		if err == nil {
-			b.chosen.Store(c)
+			b.active.Store(c)
 			return nil
 		}
-		failures = errors.Join(err, failures) // the last candidate's error determines the reason
+		errs = errors.Join(err, errs) // the last candidate's error determines the reason
 	}
-	return failures
+	return errs
 }
 
 // probe tests access by listing objects, because the error response to a HEAD request for the bucket does not
 // state the cause.
 func (b *bucket) probe(ctx context.Context, c *regionClient) error {
-	for o := range listObjects(ctx, c.impatient, b.name, minio.ListObjectsOptions{Prefix: b.folder(), MaxKeys: 1}) {
+	for o := range listObjects(ctx, c.probeClient, b.name, minio.ListObjectsOptions{Prefix: b.rootPrefix(), MaxKeys: 1}) {
 		if o.Err != nil && c.region != "" {
-			return b.failure("access the bucket in region "+c.region, o.Err)
+			return b.wrapError("access the bucket in region "+c.region, o.Err)
 		}
 		if o.Err != nil {
-			return b.failure("access the bucket", o.Err)
+			return b.wrapError("access the bucket", o.Err)
 		}
 		break
 	}
@@ -118,19 +118,19 @@ func (b *bucket) probe(ctx context.Context, c *regionClient) error {
 }
 
 // Put implements Store. The object becomes visible only when the upload is complete.
-func (b *bucket) Put(ctx context.Context, name string, r io.Reader, mostBytes int64) error {
+func (b *bucket) Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error {
 	source, size, o := NewSourceReader(ctx, r), int64(-1), b.putOptions()
-	if whole, ok := r.(*bytes.Reader); ok {
+	if buffered, ok := r.(*bytes.Reader); ok {
 		if path.Base(name) == ManifestFile {
-			return b.putManifest(ctx, name, whole)
+			return b.putManifest(ctx, name, buffered)
 		}
-		size = int64(whole.Len())
+		size = int64(buffered.Len())
 	} else {
-		o.PartSize = uint64(max(partBytes, (mostBytes/maxParts/partBytes+1)*partBytes))
+		o.PartSize = uint64(max(partBytes, (maxBytes/maxParts/partBytes+1)*partBytes))
 	}
 	// With checksums enabled, minio buffers each part and each small object in memory, which lets it retry
 	// them. minio also aborts a multipart upload that fails.
-	o.SendContentMd5 = b.sumsOf(size)
+	o.SendContentMd5 = b.needsChecksum(size)
 	_, err := b.client().PutObject(ctx, b.name, b.key(name), source, size, o)
 	switch {
 	case err == nil:
@@ -138,7 +138,7 @@ func (b *bucket) Put(ctx context.Context, name string, r io.Reader, mostBytes in
 	case source.Err != nil:
 		return failure.WithReason(failure.Failed, source.Err)
 	}
-	return b.failure("upload "+b.key(name), err)
+	return b.wrapError("upload "+b.key(name), err)
 }
 
 func (b *bucket) putOptions() minio.PutObjectOptions {
@@ -164,35 +164,35 @@ func (b *bucket) putManifest(ctx context.Context, name string, r *bytes.Reader) 
 		return minio.ToErrorResponse(err).StatusCode, err
 	}
 	status, err := upload(conditional)
-	for try := 1; status == http.StatusConflict && try < firstRetries; try++ {
+	for attempt := 1; status == http.StatusConflict && attempt < maxProbeAttempts; attempt++ {
 		select {
 		case <-ctx.Done():
-		case <-time.After(conflictPause):
+		case <-time.After(conflictRetryDelay):
 		}
 		status, err = upload(conditional)
 	}
-	if isRefusal(status) {
-		there, _, missing := b.Open(ctx, name)
-		if missing == nil {
-			_ = there.Close() // nothing was read
+	if isRejection(status) {
+		existing, _, openErr := b.Open(ctx, name)
+		if openErr == nil {
+			_ = existing.Close() // nothing was read
 			return failure.Errorf(failure.AlreadyExists, "%s already exists in %s", b.key(name), b)
 		}
-		if failure.ReasonOf(missing) != failure.NotFound {
-			return missing
+		if failure.ReasonOf(openErr) != failure.NotFound {
+			return openErr
 		}
 		if status != http.StatusConflict {
 			_, err = upload(o)
 		}
 	}
 	if err != nil {
-		return b.failure("upload "+b.key(name), err)
+		return b.wrapError("upload "+b.key(name), err)
 	}
 	return nil
 }
 
 // isRejection reports whether an HTTP status means that the object store rejected the request, as opposed to
 // being overloaded or failing internally.
-func isRefusal(status int) bool {
+func isRejection(status int) bool {
 	switch status {
 	case http.StatusRequestTimeout, http.StatusTooManyRequests:
 		return false
@@ -205,8 +205,8 @@ func isRefusal(status int) bool {
 // needsChecksum reports whether an upload of the given size (-1 if unknown) is sent with MD5 checksums.
 // Buckets with object lock require checksums, and every object store supports MD5. Google Cloud Storage
 // receives a stream in a single request, so the checksum of a stream is not known in advance.
-func (b *bucket) sumsOf(size int64) bool {
-	return size >= 0 || !b.isGoogles()
+func (b *bucket) needsChecksum(size int64) bool {
+	return size >= 0 || !b.isGCS()
 }
 
 // Open implements Store with a single GET request. Closing the reader discards the rest of the response, so a
@@ -214,7 +214,7 @@ func (b *bucket) sumsOf(size int64) bool {
 func (b *bucket) Open(ctx context.Context, name string) (io.ReadCloser, int64, error) {
 	d, err := startDownload(ctx, minio.Core{Client: b.client()}, b.name, b.key(name))
 	if err != nil {
-		err = b.failure("download "+b.key(name), err)
+		err = b.wrapError("download "+b.key(name), err)
 		if failure.ReasonOf(err) == failure.AccessDenied && b.isMissing(ctx, name) {
 			err = failure.Errorf(failure.NotFound, "%s not found in %s", b.key(name), b)
 		}
@@ -237,7 +237,7 @@ func (b *bucket) Delete(ctx context.Context, name string) error {
 	if err == nil {
 		return nil
 	}
-	if err = b.failure("delete "+b.key(name), err); failure.ReasonOf(err) == failure.NotFound {
+	if err = b.wrapError("delete "+b.key(name), err); failure.ReasonOf(err) == failure.NotFound {
 		return nil
 	}
 	return err
@@ -246,12 +246,12 @@ func (b *bucket) Delete(ctx context.Context, name string) error {
 // AbortUploads implements Store by aborting incomplete multipart uploads. Many policies forbid this, and some
 // object stores do not implement it. Those errors are ignored: the backup is deleted regardless, and a
 // lifecycle rule of the bucket can remove the remaining parts.
-func (b *bucket) AbortUploads(ctx context.Context, name string, chosen func(file string) bool) error {
-	folder := b.key(name) + "/"
+func (b *bucket) AbortUploads(ctx context.Context, name string, match func(file string) bool) error {
+	prefix := b.key(name) + "/"
 	for _, file := range []string{SnapshotFile, KeyspacesFile} {
-		for o := range b.client().ListIncompleteUploads(ctx, b.name, folder+file, true) {
+		for o := range b.client().ListIncompleteUploads(ctx, b.name, prefix+file, true) {
 			err := o.Err
-			if err == nil && !chosen(strings.TrimPrefix(o.Key, folder)) {
+			if err == nil && !match(strings.TrimPrefix(o.Key, prefix)) {
 				continue
 			}
 			if err == nil {
@@ -262,7 +262,7 @@ func (b *bucket) AbortUploads(ctx context.Context, name string, chosen func(file
 				return nil
 			}
 			if err != nil {
-				return b.failure("abort incomplete uploads of "+b.key(name), err)
+				return b.wrapError("abort incomplete uploads of "+b.key(name), err)
 			}
 		}
 	}
@@ -270,7 +270,7 @@ func (b *bucket) AbortUploads(ctx context.Context, name string, chosen func(file
 }
 
 // reasonByErrorCode maps S3 error codes to failure reasons.
-var storageReasons = map[string]failure.Reason{
+var reasonByErrorCode = map[string]failure.Reason{
 	"NoSuchBucket": failure.DestinationMissing,
 	"NoSuchKey":    failure.NotFound, "NotFound": failure.NotFound,
 	"AccessDenied": failure.AccessDenied, "AllAccessDisabled": failure.AccessDenied, "InvalidAccessKeyId": failure.AccessDenied,
@@ -284,17 +284,17 @@ var storageReasons = map[string]failure.Reason{
 }
 
 // wrapError adds the failed operation, the bucket and a failure reason to an error from the object store.
-func (b *bucket) failure(what string, err error) error {
+func (b *bucket) wrapError(operation string, err error) error {
 	response := minio.ToErrorResponse(err) // ToErrorResponse does not unwrap errors
-	err = fmt.Errorf("%s in %s: %w", what, b, err)
-	reason, known := storageReasons[response.Code]
-	var network net.Error
-	var own *failure.Error
-	var certificate *tls.CertificateVerificationError
+	err = fmt.Errorf("%s in %s: %w", operation, b, err)
+	reason, known := reasonByErrorCode[response.Code]
+	var netErr net.Error
+	var classified *failure.Error
+	var certErr *tls.CertificateVerificationError
 	switch {
 	case known:
-	case errors.As(err, &own): // retrieving credentials failed
-		reason = own.Reason
+	case errors.As(err, &classified): // retrieving credentials failed
+		reason = classified.Reason
 	case response.StatusCode == http.StatusUnauthorized, response.StatusCode == http.StatusForbidden:
 		reason = failure.AccessDenied
 	case response.StatusCode == http.StatusInsufficientStorage:
@@ -303,7 +303,7 @@ func (b *bucket) failure(what string, err error) error {
 		reason = failure.Unreachable // a retry may succeed, and an earlier request may still be in flight
 	case errors.Is(err, context.Canceled):
 		reason = failure.Failed
-	case errors.As(err, &certificate), errors.As(err, &network), response.StatusCode >= 500:
+	case errors.As(err, &certErr), errors.As(err, &netErr), response.StatusCode >= 500:
 		reason = failure.Unreachable
 	default:
 		reason = failure.Failed

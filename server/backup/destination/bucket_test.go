@@ -15,7 +15,7 @@ import (
 
 // Every upload has a checksum, except streams to Google Cloud Storage, whose checksum is not known in
 // advance.
-func TestUploadsHaveSums(t *testing.T) {
+func TestUploadsHaveChecksums(t *testing.T) {
 	for _, tc := range []struct {
 		endpoint string
 		size     int64
@@ -30,16 +30,16 @@ func TestUploadsHaveSums(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := b.sumsOf(tc.size); got != tc.want {
+		if got := b.needsChecksum(tc.size); got != tc.want {
 			t.Errorf("%s, %d bytes: %v", tc.endpoint, tc.size, got)
 		}
 	}
 }
 
 // newTestBucket returns a bucket backed by a test server with the given handler.
-func bucketAt(t *testing.T, answer http.HandlerFunc) *bucket {
+func newTestBucket(t *testing.T, handler http.HandlerFunc) *bucket {
 	t.Helper()
-	server := httptest.NewServer(answer)
+	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
 	b, err := newBucket("backups", "", S3{Endpoint: server.URL, Region: "us-east-1", AccessKeyID: "a", SecretAccessKey: "b"})
 	if err != nil {
@@ -55,7 +55,7 @@ func TestManifestIsNotReplaced(t *testing.T) {
 	for _, status := range []int{400, 403, 404, 405, 412, 422, 501} {
 		for _, there := range []bool{false, true} {
 			var stored atomic.Bool
-			b := bucketAt(t, func(w http.ResponseWriter, r *http.Request) {
+			b := newTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
 				_, _ = io.Copy(io.Discard, r.Body) // the client detects a lost connection itself
 				switch {
 				case r.Method == http.MethodPut && r.Header.Get("If-None-Match") == "":
@@ -85,10 +85,10 @@ func TestManifestIsNotReplaced(t *testing.T) {
 // An overloaded object store or a concurrent request does not count as a rejection of the condition.
 func TestManifestKeepsItsCondition(t *testing.T) {
 	t.Parallel()
-	for _, tc := range []struct{ status, failures int }{{409, 1}, {409, firstRetries}, {429, firstRetries}, {500, firstRetries}, {503, firstRetries}} {
+	for _, tc := range []struct{ status, failures int }{{409, 1}, {409, maxProbeAttempts}, {429, maxProbeAttempts}, {500, maxProbeAttempts}, {503, maxProbeAttempts}} {
 		status, failures := tc.status, tc.failures
 		requests := 0
-		b := bucketAt(t, func(w http.ResponseWriter, r *http.Request) {
+		b := newTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.Copy(io.Discard, r.Body) // the client detects a lost connection itself
 			if r.Method != http.MethodPut {
 				w.WriteHeader(http.StatusNotFound)
@@ -101,7 +101,7 @@ func TestManifestKeepsItsCondition(t *testing.T) {
 				w.WriteHeader(status)
 			}
 		})
-		b.chosen.Load().patient = b.chosen.Load().impatient
+		b.active.Load().client = b.active.Load().probeClient
 		err := b.Put(t.Context(), "b/"+ManifestFile, bytes.NewReader([]byte("{}")), 2)
 		if stored := requests > failures; stored != (err == nil) || stored != (failures == 1) {
 			t.Errorf("%d: after %d requests: %v", status, requests, err)
@@ -116,7 +116,7 @@ func TestManifestKeepsItsCondition(t *testing.T) {
 func TestMissingObjectIsForbidden(t *testing.T) {
 	t.Parallel()
 	list := ""
-	b := bucketAt(t, func(w http.ResponseWriter, r *http.Request) {
+	b := newTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Get("prefix") != "b/" {
 			w.WriteHeader(http.StatusForbidden)
 			return
@@ -131,9 +131,9 @@ func TestMissingObjectIsForbidden(t *testing.T) {
 }
 
 // Some tools store an empty object for each directory. It must not be listed as a file.
-func TestFolderObject(t *testing.T) {
+func TestDirectoryPlaceholderIsIgnored(t *testing.T) {
 	t.Parallel()
-	b := bucketAt(t, func(w http.ResponseWriter, _ *http.Request) {
+	b := newTestBucket(t, func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "<ListBucketResult><Contents><Key>b/</Key></Contents><Contents><Key>b/taking-1</Key></Contents></ListBucketResult>")
 	})
 	if files, err := b.Files(t.Context(), "b"); err != nil || !slices.Equal(files, []string{"taking-1"}) {
@@ -142,16 +142,16 @@ func TestFolderObject(t *testing.T) {
 }
 
 // Some object stores return 404 when a missing object is deleted. A missing bucket is still an error.
-func TestDropOfAMissingObject(t *testing.T) {
+func TestDeleteMissingObject(t *testing.T) {
 	t.Parallel()
-	answer := ""
-	b := bucketAt(t, func(w http.ResponseWriter, _ *http.Request) {
+	handler := ""
+	b := newTestBucket(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusNotFound)
-		_, _ = io.WriteString(w, answer)
+		_, _ = io.WriteString(w, handler)
 	})
 	if err := b.Delete(t.Context(), "b/"+ManifestFile); err != nil {
 		t.Error(err)
 	}
-	answer = "<Error><Code>NoSuchBucket</Code></Error>"
+	handler = "<Error><Code>NoSuchBucket</Code></Error>"
 	wantReason(t, "without a bucket", b.Delete(t.Context(), "b/"+ManifestFile), failure.DestinationMissing)
 }

@@ -12,33 +12,33 @@ import (
 
 // seaweedMaxKeys is the largest page size that SeaweedFS handles correctly, because it adds 2 to max-keys in
 // 16-bit arithmetic.
-const seaweedPageKeys = 1<<16 - 3
+const seaweedMaxKeys = 1<<16 - 3
 
 func (b *bucket) Files(ctx context.Context, name string) ([]string, error) {
 	return ListFiles(ctx, b, name)
 }
 
-func (b *bucket) List(ctx context.Context, dir, after string, found func(name string, isDir bool) error) error {
+func (b *bucket) List(ctx context.Context, dir, after string, visit func(name string, isDir bool) error) error {
 	prefix, startAfter := strings.TrimPrefix(b.key(dir)+"/", "./"), ""
 	if after != "" {
 		startAfter = prefix + after
 	}
 	return b.listDirectory(ctx, prefix, startAfter, func(key string) error {
 		if name, isDir := strings.CutSuffix(strings.TrimPrefix(key, prefix), "/"); name > after {
-			return found(name, isDir)
+			return visit(name, isDir)
 		}
 		return nil
 	})
 }
 
-func (b *bucket) ListBackups(ctx context.Context, folder string, found func(name string) error) error {
-	below := b.folder()
-	if folder != "" {
-		below += folder + "/"
+func (b *bucket) ListBackups(ctx context.Context, dir string, visit func(name string) error) error {
+	prefix := b.rootPrefix()
+	if dir != "" {
+		prefix += dir + "/"
 	}
 	var names []string
-	err := b.listTree(ctx, below, func(key string) {
-		if name, ok := strings.CutSuffix(strings.TrimPrefix(key, b.folder()), "/"+ManifestFile); ok {
+	err := b.listTree(ctx, prefix, func(key string) {
+		if name, ok := strings.CutSuffix(strings.TrimPrefix(key, b.rootPrefix()), "/"+ManifestFile); ok {
 			names = append(names, name)
 		}
 	})
@@ -47,7 +47,7 @@ func (b *bucket) ListBackups(ctx context.Context, folder string, found func(name
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		if err := found(name); err != nil {
+		if err := visit(name); err != nil {
 			return err
 		}
 	}
@@ -62,18 +62,18 @@ func (b *bucket) ListBackups(ctx context.Context, folder string, found func(name
 // includes the markers. ListObjectVersions alone is not a substitute: it is much slower, it requires an
 // additional permission, and at a page boundary SeaweedFS skips a key that is a prefix of another. Without
 // that permission, only directories of up to seaweedMaxKeys entries are guaranteed to be listed completely.
-func (b *bucket) listDirectory(ctx context.Context, prefix, startAfter string, found func(key string) error) error {
+func (b *bucket) listDirectory(ctx context.Context, prefix, startAfter string, visit func(key string) error) error {
 	o, last := minio.ListObjectsOptions{Prefix: prefix, StartAfter: startAfter}, startAfter
 	seaweedFS := b.transport.seaweedFS.Load()
 	if seaweedFS {
-		o.MaxKeys = seaweedPageKeys
+		o.MaxKeys = seaweedMaxKeys
 	}
 	for object := range listObjects(ctx, b.client(), b.name, o) {
 		if object.Err != nil {
-			return b.failure("list "+prefix, object.Err)
+			return b.wrapError("list "+prefix, object.Err)
 		}
 		last = max(last, object.Key)
-		if err := found(object.Key); err != nil {
+		if err := visit(object.Key); err != nil {
 			return err
 		}
 	}
@@ -85,9 +85,9 @@ func (b *bucket) listDirectory(ctx context.Context, prefix, startAfter string, f
 		case minio.ToErrorResponse(v.Err).StatusCode == http.StatusForbidden:
 			return nil
 		case v.Err != nil:
-			return b.failure("list the versions of "+prefix, v.Err)
+			return b.wrapError("list the versions of "+prefix, v.Err)
 		case v.Key > last && !v.IsDeleteMarker && (v.IsLatest || strings.HasSuffix(v.Key, "/")):
-			if err := found(v.Key); err != nil {
+			if err := visit(v.Key); err != nil {
 				return err
 			}
 		}
@@ -97,21 +97,21 @@ func (b *bucket) listDirectory(ctx context.Context, prefix, startAfter string, f
 
 // listTree calls visit for every key under a prefix. On SeaweedFS it lists one directory at a time, because a
 // recursive listing can miss keys in any directory that contains delete markers.
-func (b *bucket) listTree(ctx context.Context, prefix string, found func(key string)) error {
+func (b *bucket) listTree(ctx context.Context, prefix string, visit func(key string)) error {
 	if b.transport.seaweedFS.Load() {
 		return b.listDirectory(ctx, prefix, "", func(key string) error {
 			if key != prefix && strings.HasSuffix(key, "/") {
-				return b.listTree(ctx, key, found)
+				return b.listTree(ctx, key, visit)
 			}
-			found(key)
+			visit(key)
 			return nil
 		})
 	}
 	for object := range listObjects(ctx, b.client(), b.name, minio.ListObjectsOptions{Prefix: prefix, Recursive: true}) {
 		if object.Err != nil {
-			return b.failure("list "+prefix, object.Err)
+			return b.wrapError("list "+prefix, object.Err)
 		}
-		found(object.Key)
+		visit(object.Key)
 	}
 	return nil
 }

@@ -83,7 +83,7 @@ func TestListingsContinueAfterDeleteMarkers(t *testing.T) {
 			s.keys = append(s.keys, fmt.Sprintf("a/first-deleted%05d", i))
 		}
 		s.keys = append(s.keys, "a/last", "a/last-deleted", "a/nested/"+ManifestFile, "b/"+ManifestFile)
-		b := bucketAt(t, s.ServeHTTP)
+		b := newTestBucket(t, s.ServeHTTP)
 		if err := b.Check(t.Context(), false); err != nil {
 			t.Fatal(err)
 		}
@@ -111,7 +111,7 @@ func TestListingsContinueAfterDeleteMarkers(t *testing.T) {
 func TestListingIsOneRequest(t *testing.T) {
 	t.Parallel()
 	requests := make(chan struct{}, 10)
-	b := bucketAt(t, func(w http.ResponseWriter, r *http.Request) {
+	b := newTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
 		requests <- struct{}{}
 		if q := r.URL.Query(); q.Has("versions") || q.Has("max-keys") {
 			t.Errorf("the query is %s", r.URL.RawQuery)
@@ -126,7 +126,7 @@ func TestListingIsOneRequest(t *testing.T) {
 
 func TestCanceledListingsFail(t *testing.T) {
 	t.Parallel()
-	b := bucketAt(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "<ListBucketResult/>") })
+	b := newTestBucket(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "<ListBucketResult/>") })
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for name, err := range map[string]error{

@@ -18,7 +18,7 @@ type download struct {
 	body        io.ReadCloser
 	// offset is the read position in the object. responseOffset is the position at which the current response
 	// started.
-	position, resumed int64
+	offset, responseOffset int64
 }
 
 func startDownload(ctx context.Context, client minio.Core, bucket, key string) (*download, error) {
@@ -39,11 +39,11 @@ func startDownload(ctx context.Context, client minio.Core, bucket, key string) (
 
 func (d *download) Read(p []byte) (int, error) {
 	n, err := d.body.Read(p)
-	d.position += int64(n)
+	d.offset += int64(n)
 	switch {
 	case err == nil, errors.Is(err, io.EOF), d.ctx.Err() != nil:
 		return n, err
-	case d.position == d.resumed, d.position >= d.info.Size: // no progress since the last resume, or nothing left to read
+	case d.offset == d.responseOffset, d.offset >= d.info.Size: // no progress since the last resume, or nothing left to read
 		return n, err
 	}
 	if resumeErr := d.resume(); resumeErr != nil {
@@ -56,7 +56,7 @@ func (d *download) Close() error { return d.body.Close() }
 
 func (d *download) resume() error {
 	o := minio.GetObjectOptions{}
-	if err := o.SetRange(d.position, 0); err != nil {
+	if err := o.SetRange(d.offset, 0); err != nil {
 		return err
 	}
 	if d.info.ETag != "" {
@@ -69,6 +69,6 @@ func (d *download) resume() error {
 		return err
 	}
 	_ = d.body.Close() // the old response has already failed
-	d.body, d.resumed = body, d.position
+	d.body, d.responseOffset = body, d.offset
 	return nil
 }

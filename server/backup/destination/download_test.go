@@ -30,7 +30,7 @@ func TestDownloadRequests(t *testing.T) {
 		}, `GET,GET bytes=4- "v1"`},
 	} {
 		requests := make(chan string, 10)
-		b := bucketAt(t, func(w http.ResponseWriter, r *http.Request) {
+		b := newTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
 			requests <- strings.TrimSpace(r.Method + " " + r.Header.Get("Range") + " " + r.Header.Get("If-Match"))
 			w.Header().Set("ETag", `"v1"`)
 			w.Header().Set("Last-Modified", modified.Format(http.TimeFormat))
@@ -61,7 +61,7 @@ func TestDownloadRequests(t *testing.T) {
 // A caller that only needs the size must not wait for the contents, which never arrive here.
 func TestCloseAbandonsDownload(t *testing.T) {
 	t.Parallel()
-	b := bucketAt(t, func(w http.ResponseWriter, r *http.Request) {
+	b := newTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Last-Modified", "Tue, 22 Dec 2026 17:00:00 GMT")
 		w.Header().Set("Content-Length", strconv.Itoa(1<<30))
 		w.(http.Flusher).Flush()

@@ -19,60 +19,60 @@ import (
 )
 
 // copyBufferBytes is the size of the buffer used to write a file.
-const copyBytes = 256 << 10
+const copyBufferBytes = 256 << 10
 
 // PartInfix appears in the names of temporary files that Put has not renamed yet. If the process is killed
 // during Put, the file remains until the owner of the object deletes it.
 const PartInfix = ".part-"
 
 // directory is a Store in a local file system.
-type folder struct{ dir string }
+type directory struct{ root string }
 
-func (f *folder) String() string { return f.dir }
+func (f *directory) String() string { return f.root }
 
-func (f *folder) path(name string) string { return filepath.Join(f.dir, filepath.FromSlash(name)) }
+func (f *directory) path(name string) string { return filepath.Join(f.root, filepath.FromSlash(name)) }
 
-func (f *folder) LocalPath(name string) (string, bool) { return f.path(name), true }
+func (f *directory) LocalPath(name string) (string, bool) { return f.path(name), true }
 
-func (f *folder) Check(_ context.Context, write bool) error {
-	info, err := os.Stat(f.dir)
+func (f *directory) Check(_ context.Context, write bool) error {
+	info, err := os.Stat(f.root)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return failure.Errorf(failure.DestinationMissing, "directory %s does not exist", f.dir)
+		return failure.Errorf(failure.DestinationMissing, "directory %s does not exist", f.root)
 	case err != nil:
-		return folderError("check the destination directory", err)
+		return directoryError("check the destination directory", err)
 	case !info.IsDir():
-		return failure.Errorf(failure.InvalidArgument, "%s is not a directory", f.dir)
+		return failure.Errorf(failure.InvalidArgument, "%s is not a directory", f.root)
 	case !write:
 		return nil
 	}
-	if err := unix.Access(f.dir, unix.W_OK|unix.X_OK); err != nil {
-		return folderError("check the destination directory", &fs.PathError{Op: "write to", Path: f.dir, Err: err})
+	if err := unix.Access(f.root, unix.W_OK|unix.X_OK); err != nil {
+		return directoryError("check the destination directory", &fs.PathError{Op: "write to", Path: f.root, Err: err})
 	}
 	return nil
 }
 
-func (f *folder) Put(ctx context.Context, name string, r io.Reader, _ int64) (err error) {
-	to := f.path(name)
-	part, err := createPart(to)
+func (f *directory) Put(ctx context.Context, name string, r io.Reader, _ int64) (err error) {
+	target := f.path(name)
+	part, err := createPart(target)
 	if err != nil {
-		return folderError("create temporary file", err)
+		return directoryError("create temporary file", err)
 	}
-	err = errors.Join(f.fill(ctx, part, r), part.Close())
+	err = errors.Join(f.writePart(ctx, part, r), part.Close())
 	if err == nil {
-		err = os.Rename(part.Name(), to)
+		err = os.Rename(part.Name(), target)
 	}
 	if err != nil {
-		return folderError("write "+to, errors.Join(err, os.Remove(part.Name())))
+		return directoryError("write "+target, errors.Join(err, os.Remove(part.Name())))
 	}
-	return f.syncTo(filepath.Dir(to))
+	return f.syncParents(filepath.Dir(target))
 }
 
 // writePart copies r to the temporary file and syncs the file. A read error gets its reason here, so that it
 // is not attributed to the destination.
-func (f *folder) fill(ctx context.Context, part *os.File, r io.Reader) error {
+func (f *directory) writePart(ctx context.Context, part *os.File, r io.Reader) error {
 	source := NewSourceReader(ctx, r)
-	_, err := io.CopyBuffer(&disk.SteadyWriter{File: part}, source, make([]byte, copyBytes))
+	_, err := io.CopyBuffer(&disk.SyncingWriter{File: part}, source, make([]byte, copyBufferBytes))
 	if err == nil {
 		err = part.Sync()
 	}
@@ -87,10 +87,10 @@ const maxCreateAttempts = 100
 
 // createPart creates the temporary file for an object, along with its parent directories. It retries because
 // a concurrent Delete can remove those directories while they are empty.
-func createPart(to string) (part *os.File, err error) {
+func createPart(target string) (part *os.File, err error) {
 	for range maxCreateAttempts {
-		if err = os.MkdirAll(filepath.Dir(to), 0o750); err == nil {
-			part, err = os.CreateTemp(filepath.Dir(to), filepath.Base(to)+PartInfix+"*")
+		if err = os.MkdirAll(filepath.Dir(target), 0o750); err == nil {
+			part, err = os.CreateTemp(filepath.Dir(target), filepath.Base(target)+PartInfix+"*")
 		}
 		// MkdirAll returns ErrExist if another goroutine creates and removes a directory during the call.
 		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
@@ -101,12 +101,12 @@ func createPart(to string) (part *os.File, err error) {
 }
 
 // syncParents syncs dir and its parents, up to the root of the destination.
-func (f *folder) syncTo(dir string) error {
+func (f *directory) syncParents(dir string) error {
 	for {
 		if err := syncDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) { // the object may already have been deleted
-			return folderError("sync "+dir, err)
+			return directoryError("sync "+dir, err)
 		}
-		if dir == f.dir || len(dir) <= len(f.dir) {
+		if dir == f.root || len(dir) <= len(f.root) {
 			return nil
 		}
 		dir = filepath.Dir(dir)
@@ -121,62 +121,62 @@ func syncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-func (f *folder) Open(_ context.Context, name string) (io.ReadCloser, int64, error) {
+func (f *directory) Open(_ context.Context, name string) (io.ReadCloser, int64, error) {
 	file, err := os.Open(f.path(name))
 	if err != nil {
-		return nil, 0, folderError("open", err)
+		return nil, 0, directoryError("open", err)
 	}
 	info, err := file.Stat()
 	if err == nil && !info.Mode().IsRegular() {
 		err = fmt.Errorf("%s is not a regular file", file.Name())
 	}
 	if err != nil {
-		return nil, 0, errors.Join(folderError("open", err), file.Close())
+		return nil, 0, errors.Join(directoryError("open", err), file.Close())
 	}
 	return file, info.Size(), nil
 }
 
 // Delete implements Store. It also removes parent directories that become empty. It uses rmdir for those,
 // because os.Remove would also delete a symbolic link to a non-empty directory.
-func (f *folder) Delete(_ context.Context, name string) error {
+func (f *directory) Delete(_ context.Context, name string) error {
 	if err := os.Remove(f.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return folderError("remove", err)
+		return directoryError("remove", err)
 	}
-	for dir := filepath.Dir(f.path(name)); dir != f.dir && unix.Rmdir(dir) == nil; {
+	for dir := filepath.Dir(f.path(name)); dir != f.root && unix.Rmdir(dir) == nil; {
 		dir = filepath.Dir(dir)
 	}
 	return nil
 }
 
-func (f *folder) Files(ctx context.Context, name string) ([]string, error) {
+func (f *directory) Files(ctx context.Context, name string) ([]string, error) {
 	return ListFiles(ctx, f, name)
 }
 
 // readDirBatchSize is the number of directory entries that List reads at a time.
-const listBatch = 1024
+const readDirBatchSize = 1024
 
-func (f *folder) List(ctx context.Context, dir, after string, found func(name string, isDir bool) error) error {
+func (f *directory) List(ctx context.Context, dir, after string, visit func(name string, isDir bool) error) error {
 	d, err := os.Open(f.path(dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
-		return folderError("list", err)
+		return directoryError("list", err)
 	}
 	defer func() { _ = d.Close() }() // read-only
 	for {
-		entries, err := d.ReadDir(listBatch)
+		entries, err := d.ReadDir(readDirBatchSize)
 		if errors.Is(err, io.EOF) || errors.Is(err, fs.ErrNotExist) { // the directory may have been removed concurrently
 			return nil
 		}
 		if err = errors.Join(err, ctx.Err()); err != nil {
-			return folderError("list", err)
+			return directoryError("list", err)
 		}
 		for _, e := range entries {
 			if e.Name() <= after {
 				continue
 			}
-			if err := found(e.Name(), e.IsDir()); err != nil {
+			if err := visit(e.Name(), e.IsDir()); err != nil {
 				return err
 			}
 		}
@@ -185,17 +185,17 @@ func (f *folder) List(ctx context.Context, dir, after string, found func(name st
 
 // AbortUploads implements Store. There is nothing to abort, because interrupted uploads are ordinary files
 // that Files returns.
-func (f *folder) AbortUploads(context.Context, string, func(string) bool) error { return nil }
+func (f *directory) AbortUploads(context.Context, string, func(string) bool) error { return nil }
 
-func (f *folder) ListBackups(ctx context.Context, folder string, found func(name string) error) error {
-	err := filepath.WalkDir(f.path(folder), func(p string, d fs.DirEntry, err error) error {
-		if folder != "" && errors.Is(err, fs.ErrNotExist) {
+func (f *directory) ListBackups(ctx context.Context, dir string, visit func(name string) error) error {
+	err := filepath.WalkDir(f.path(dir), func(p string, d fs.DirEntry, err error) error {
+		if dir != "" && errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
 		if err != nil || d.IsDir() || d.Name() != ManifestFile {
 			return errors.Join(err, ctx.Err())
 		}
-		rel, err := filepath.Rel(f.dir, filepath.Dir(p))
+		rel, err := filepath.Rel(f.root, filepath.Dir(p))
 		if err != nil {
 			return err
 		}
@@ -203,16 +203,16 @@ func (f *folder) ListBackups(ctx context.Context, folder string, found func(name
 		if name == "." || strings.HasPrefix(name, "..") {
 			return nil
 		}
-		return found(name)
+		return visit(name)
 	})
 	if err != nil {
-		return folderError("list", err)
+		return directoryError("list", err)
 	}
 	return nil
 }
 
 // directoryError adds the failed operation and a failure reason to a file system error at the destination.
-func folderError(what string, err error) error {
+func directoryError(operation string, err error) error {
 	r := failure.Failed
 	switch {
 	case disk.IsFull(err):
@@ -224,5 +224,5 @@ func folderError(what string, err error) error {
 	case errors.Is(err, fs.ErrNotExist):
 		r = failure.NotFound
 	}
-	return failure.WithReason(r, fmt.Errorf("%s: %w", what, err))
+	return failure.WithReason(r, fmt.Errorf("%s: %w", operation, err))
 }

@@ -10,21 +10,21 @@ import (
 
 func TestPutKeepsOtherFiles(t *testing.T) {
 	t.Parallel()
-	f := &folder{dir: t.TempDir()}
-	intact := plant(t, f.dir, "object"+PartInfix+"00", "object"+PartInfix+"1234567890")
+	f := &directory{root: t.TempDir()}
+	intact := createUserFiles(t, f.root, "object"+PartInfix+"00", "object"+PartInfix+"1234567890")
 	if err := f.Put(t.Context(), "object", strings.NewReader("x"), 1); err != nil {
 		t.Fatal(err)
 	}
 	intact("put")
 }
 
-func TestDropKeepsSymlinkedDirectory(t *testing.T) {
+func TestDeleteKeepsSymlinkedDirectory(t *testing.T) {
 	t.Parallel()
-	f := &folder{dir: t.TempDir()}
+	f := &directory{root: t.TempDir()}
 	if err := os.Symlink(t.TempDir(), f.path("link")); err != nil {
 		t.Fatal(err)
 	}
-	intact := plant(t, f.dir, "link/other")
+	intact := createUserFiles(t, f.root, "link/other")
 	if err := f.Delete(t.Context(), "link/object"); err != nil {
 		t.Fatal(err)
 	}
@@ -32,9 +32,9 @@ func TestDropKeepsSymlinkedDirectory(t *testing.T) {
 }
 
 // Delete removes empty directories, including those that a concurrent Put has just created.
-func TestPutDuringDrop(t *testing.T) {
+func TestPutDuringDelete(t *testing.T) {
 	t.Parallel()
-	f := &folder{dir: t.TempDir()}
+	f := &directory{root: t.TempDir()}
 	var wg sync.WaitGroup
 	for i := range 4 {
 		wg.Go(func() {

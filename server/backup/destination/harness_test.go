@@ -26,19 +26,19 @@ func write(t *testing.T, name string, b []byte) {
 }
 
 // wantReason checks that err has one of the given reasons.
-func wantReason(t *testing.T, what string, err error, reasons ...failure.Reason) {
+func wantReason(t *testing.T, operation string, err error, reasons ...failure.Reason) {
 	t.Helper()
 	for _, r := range reasons {
 		if err != nil && failure.ReasonOf(err) == r {
 			return
 		}
 	}
-	t.Errorf("%s: the reason is %s, want one of %v: %v", what, failure.ReasonOf(err), reasons, err)
+	t.Errorf("%s: the reason is %s, want one of %v: %v", operation, failure.ReasonOf(err), reasons, err)
 }
 
 // createUserFiles creates files under dir that MetaStore does not own. The returned function checks that they
 // are unchanged.
-func plant(t *testing.T, dir string, files ...string) (intact func(after string)) {
+func createUserFiles(t *testing.T, dir string, files ...string) (intact func(after string)) {
 	t.Helper()
 	const content = `{"owner": "user"}`
 	for _, file := range files {

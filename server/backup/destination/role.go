@@ -21,7 +21,7 @@ func (o S3) credentials() *credentials.Credentials {
 	if o.AccessKeyID == "" {
 		for _, name := range roleVariables {
 			if os.Getenv(name) != "" {
-				return credentials.New(newRole(name))
+				return credentials.New(newRoleProvider(name))
 			}
 		}
 	}
@@ -29,11 +29,11 @@ func (o S3) credentials() *credentials.Credentials {
 }
 
 // roleProvider retrieves temporary credentials for an IAM role, and refreshes them before they expire.
-type role struct{ credentials.IAM }
+type roleProvider struct{ credentials.IAM }
 
-func newRole(variable string) *role {
+func newRoleProvider(variable string) *roleProvider {
 	// The provider needs its own HTTP client, because the S3 client may trust only the object store's CA.
-	r := &role{credentials.IAM{Client: &http.Client{Timeout: replyTimeout}}}
+	r := &roleProvider{credentials.IAM{Client: &http.Client{Timeout: responseHeaderTimeout}}}
 	if variable == roleVariables[0] {
 		r.Endpoint = os.Getenv("AWS_ENDPOINT_URL_STS")
 		r.Region = regionFromEnvironment()
@@ -46,17 +46,17 @@ func newRole(variable string) *role {
 }
 
 // RetrieveWithCredContext implements credentials.Provider.
-func (r *role) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+func (r *roleProvider) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
 	v, err := r.IAM.RetrieveWithCredContext(cc)
 	if err == nil {
 		return v, nil
 	}
 	reason := failure.AccessDenied
-	if network := net.Error(nil); errors.As(err, &network) {
+	if netErr := net.Error(nil); errors.As(err, &netErr) {
 		reason = failure.Unreachable
 	}
 	return v, failure.Errorf(reason, "get credentials for the IAM role of the service account: %w", err)
 }
 
 // Retrieve implements credentials.Provider.
-func (r *role) Retrieve() (credentials.Value, error) { return r.RetrieveWithCredContext(nil) }
+func (r *roleProvider) Retrieve() (credentials.Value, error) { return r.RetrieveWithCredContext(nil) }

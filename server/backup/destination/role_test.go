@@ -15,7 +15,7 @@ import (
 
 // startFakeAWS starts a server that issues an IAM role's credentials to a pod with the right token, and
 // serves a bucket that only this role can access.
-func amazon(t *testing.T) string {
+func startFakeAWS(t *testing.T) string {
 	t.Helper()
 	expires := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
 	mux := http.NewServeMux()
@@ -48,8 +48,8 @@ func amazon(t *testing.T) string {
 	return server.URL
 }
 
-func TestTheRoleOfAServiceAccountOpensABucket(t *testing.T) {
-	url := amazon(t)
+func TestIAMRoleCredentials(t *testing.T) {
+	url := startFakeAWS(t)
 	file := func(token string) string {
 		name := filepath.Join(t.TempDir(), "token")
 		if err := os.WriteFile(name, []byte(token), 0o600); err != nil {

@@ -45,7 +45,7 @@ type regionClient struct {
 	region string
 	// probeClient retries less often than client. It sends the first request, when failing early loses no
 	// work.
-	patient, impatient *minio.Client
+	client, probeClient *minio.Client
 }
 
 // clients returns the shared transport and a client for each region that the bucket may be in.
@@ -58,14 +58,14 @@ func (o S3) clients() (*s3Transport, []*regionClient, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	secure, keys := endpoint.Scheme == "https", o.credentials()
+	secure, creds := endpoint.Scheme == "https", o.credentials()
 	transport, err := o.transport(secure)
 	if err != nil {
 		return nil, nil, err
 	}
 	connect := func(region string, retries int) (*minio.Client, error) {
 		c, err := minio.New(endpoint.Host, &minio.Options{
-			Creds: keys, Secure: secure, Region: region, BucketLookup: lookup, Transport: transport, MaxRetries: retries,
+			Creds: creds, Secure: secure, Region: region, BucketLookup: lookup, Transport: transport, MaxRetries: retries,
 		})
 		if err != nil {
 			return nil, failure.Errorf(failure.InvalidArgument, "%s: %w", setting, err)
@@ -78,10 +78,10 @@ func (o S3) clients() (*s3Transport, []*regionClient, error) {
 	var clients []*regionClient
 	for _, region := range o.regions(endpoint) {
 		c := &regionClient{region: region}
-		if c.patient, err = connect(region, storageRetries); err != nil {
+		if c.client, err = connect(region, maxAttempts); err != nil {
 			return nil, nil, err
 		}
-		if c.impatient, err = connect(region, firstRetries); err != nil {
+		if c.probeClient, err = connect(region, maxProbeAttempts); err != nil {
 			return nil, nil, err
 		}
 		clients = append(clients, c)
@@ -153,7 +153,7 @@ func (o S3) transport(secure bool) (*s3Transport, error) {
 	if err != nil {
 		return nil, failure.WithReason(failure.Failed, err)
 	}
-	t.ResponseHeaderTimeout = replyTimeout
+	t.ResponseHeaderTimeout = responseHeaderTimeout
 	if o.CAFile == "" {
 		return &s3Transport{next: t}, nil
 	}

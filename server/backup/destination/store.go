@@ -30,7 +30,7 @@ type Store interface {
 	// and is durable when Put returns nil. An error from r is returned without being attributed to the
 	// destination. An object store that supports conditional writes does not overwrite a manifest; Put then
 	// fails with AlreadyExists.
-	Put(ctx context.Context, name string, r io.Reader, mostBytes int64) error
+	Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error
 	// Open returns a reader for an object and the object's size in bytes. It fails with NotFound if the
 	// object does not exist.
 	Open(ctx context.Context, name string) (r io.ReadCloser, size int64, err error)
@@ -38,15 +38,15 @@ type Store interface {
 	Files(ctx context.Context, name string) ([]string, error)
 	// List calls visit for each object and subdirectory of dir whose name sorts after the given name. dir
 	// need not exist. The order is unspecified, and memory use does not grow with the size of the directory.
-	List(ctx context.Context, dir, after string, found func(name string, isDir bool) error) error
+	List(ctx context.Context, dir, after string, visit func(name string, isDir bool) error) error
 	// Delete deletes one object. Deleting a missing object is not an error.
 	Delete(ctx context.Context, name string) error
 	// AbortUploads removes the remains of interrupted uploads that Files does not list. It affects only the
 	// objects of the named backup for which match returns true.
-	AbortUploads(ctx context.Context, name string, chosen func(file string) bool) error
+	AbortUploads(ctx context.Context, name string, match func(file string) bool) error
 	// ListBackups calls visit, in name order, for each backup under dir that has a manifest. dir need not
 	// exist; an empty dir means the whole destination.
-	ListBackups(ctx context.Context, folder string, found func(name string) error) error
+	ListBackups(ctx context.Context, dir string, visit func(name string) error) error
 	// LocalPath returns the file path of an object if the destination is a local directory.
 	LocalPath(name string) (path string, ok bool)
 	String() string
@@ -88,7 +88,7 @@ func (l Location) Open() (Store, error) {
 		if err != nil {
 			return nil, failure.Errorf(failure.InvalidArgument, "resolve directory %s: %w", l.URL, err)
 		}
-		return &folder{dir: dir}, nil
+		return &directory{root: dir}, nil
 	}
 	u, err := url.Parse(l.URL)
 	if err != nil || u.Scheme != "s3" || u.Host == "" || u.RawQuery != "" || u.User != nil {
@@ -101,5 +101,5 @@ func (l Location) Open() (Store, error) {
 // upload should not stall.
 func NeedsSteadyUpload(s Store) bool {
 	b, ok := s.(*bucket)
-	return ok && b.isGoogles()
+	return ok && b.isGCS()
 }

@@ -76,11 +76,11 @@ func ReasonOf(err error) Reason {
 
 // LocalIO wraps the error of an operation on local files, in the scratch directory or next to the data
 // directory. The reason is NoSpace if the disk is full.
-func LocalIO(what string, err error) error {
+func LocalIO(operation string, err error) error {
 	if disk.IsFull(err) {
-		return Errorf(NoSpace, "%s: %w", what, err)
+		return Errorf(NoSpace, "%s: %w", operation, err)
 	}
-	return WithReason(Failed, fmt.Errorf("%s: %w", what, err))
+	return WithReason(Failed, fmt.Errorf("%s: %w", operation, err))
 }
 
 // SnapshotFile attaches a reason to an error from reading a snapshot file with package etcdsnap. Unrecognized
@@ -91,7 +91,7 @@ func SnapshotFile(err error) error {
 		return nil
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return WithReason(Failed, err)
-	case errors.Is(err, etcdsnap.ErrNewer):
+	case errors.Is(err, etcdsnap.ErrNewerVersion):
 		return WithReason(NewerFormat, err)
 	case errors.Is(err, fs.ErrNotExist):
 		return WithReason(NotFound, err)

@@ -13,7 +13,7 @@ import (
 // a restart, and the maximum number of requests for a restore within that day.
 func archiveCost(t *testing.T, days, idleKeyspaces int, interval time.Duration) (day, restart storeCost, restoreRequests int) {
 	m := newModel(t, 400*24*time.Hour, 24*time.Hour)
-	m.o.Compression = codec.Zstd
+	m.config.Compression = codec.Zstd
 	m.interval = MaxPointDistance
 	m.run(time.Duration(days-1) * 24 * time.Hour)
 	for i := range idleKeyspaces {
@@ -47,7 +47,7 @@ func TestSoakArchiveCost(t *testing.T) {
 	old, restart, oldRestore := archiveCost(t, *costDays, 0, *costInterval)
 	idle, _, idleRestore := archiveCost(t, 1, *costKeyspaces, *costInterval)
 	// The later day also deletes the recent segments of the day before.
-	if old.requests > young.requests+packSegments+10 || old.listedEntries > 1000+2**costDays || restart.listedEntries > 1000+*costDays {
+	if old.requests > young.requests+segmentsPerPack+10 || old.listedEntries > 1000+2**costDays || restart.listedEntries > 1000+*costDays {
 		t.Errorf("a day costs %+v at first and %+v later; a restart costs %+v", young, old, restart)
 	}
 	if idle.putBytes > young.putBytes*3/2 {

@@ -12,72 +12,72 @@ import (
 
 // resume restores the archiver's state from the newest segment, if there is one. It reads only the newest
 // generation.
-func (f *Archiver) resume(ctx context.Context) error {
-	if err := f.archive.Store.Check(ctx, true); err != nil {
+func (a *Archiver) resume(ctx context.Context) error {
+	if err := a.archive.Store.Check(ctx, true); err != nil {
 		return err
 	}
-	flat, err := f.archive.scanFlat(ctx, f.now())
+	legacy, err := a.archive.scanLegacy(ctx, a.now())
 	if err != nil {
 		return err
 	}
-	dirs, head, err := f.archive.listRounds(ctx, "")
+	dirs, head, err := a.archive.listGenerations(ctx, "")
 	if err != nil {
 		return err
 	}
-	if err := f.archive.fenceFlat(ctx, flat); err != nil {
+	if err := a.archive.writeFence(ctx, legacy); err != nil {
 		return err
 	}
-	f.open = segment{full: true}
+	a.open = segment{startsBase: true}
 	for _, d := range slices.Backward(dirs) {
-		all, err := f.archive.listDir(ctx, d.packs())
+		all, err := a.archive.listDir(ctx, d.packsDir())
 		if err == nil {
-			all, err = f.archive.withRecent(ctx, d, all, parentsOf(all), true)
+			all, err = a.archive.withRecent(ctx, d, all, parentIDs(all), true)
 		}
 		if err != nil {
 			return err
 		}
 		if len(all) > 0 || d == head.Newest { // otherwise the generation's first upload failed
-			return f.resumeRound(ctx, d, all)
+			return a.resumeGeneration(ctx, d, all)
 		}
 	}
-	if flat.newest.id == 0 {
+	if legacy.newest.id == 0 {
 		return nil
 	}
-	_, err = f.resumeAfter(ctx, []segment{flat.newest})
-	f.RoundBegan = time.Time{} // format 2 must start with a base snapshot
-	if flat.future {           // a second child of that segment would hide the first, or be hidden by it
-		f.open.parent = 0
+	_, err = a.resumeAfter(ctx, []segment{legacy.newest})
+	a.GenerationStart = time.Time{} // format 2 must start with a base snapshot
+	if legacy.hasFuture {           // a second child of that segment would hide the first, or be hidden by it
+		a.open.parent = 0
 	}
 	return err
 }
 
 // resumeGeneration continues the generation that consists of the given objects.
-func (f *Archiver) resumeRound(ctx context.Context, d roundDir, all []segment) error {
-	f.ArchivedMillis = d.archivedMillis() // the next generation must sort after this one, even if this one is unreadable
-	rounds := roundsOf(all)
-	if len(rounds) == 0 {
-		f.noteGap("the base snapshot is missing")
+func (a *Archiver) resumeGeneration(ctx context.Context, d generationDir, all []segment) error {
+	a.ArchivedMillis = d.archivedMillis() // the next generation must sort after this one, even if this one is unreadable
+	generations := buildGenerations(all)
+	if len(generations) == 0 {
+		a.recordGap("the base snapshot is missing")
 		return nil
 	}
-	r := rounds[0]
-	starts := r.starts()
-	if resumed, err := f.resumeAfter(ctx, r.segments[starts[len(starts)-1]:]); !resumed {
+	r := generations[0]
+	starts := r.scanStarts()
+	if resumed, err := a.resumeAfter(ctx, r.segments[starts[len(starts)-1]:]); !resumed {
 		return err
 	}
-	f.changeRound(func(own *storedRound) {
-		*own = storedRound{
-			dir: d, packs: slices.DeleteFunc(slices.Clone(r.segments), segment.isRecent), archivedMillis: f.ArchivedMillis,
-			lost: newestOf(all).last.After(r.last()), // a later segment outside the chain means that a segment is missing
+	a.updateGeneration(func(active *activeGeneration) {
+		*active = activeGeneration{
+			dir: d, packs: slices.DeleteFunc(slices.Clone(r.segments), segment.isRecent), archivedMillis: a.ArchivedMillis,
+			packMissing: newestSegment(all).last.After(r.endTime()), // a later segment outside the chain means that a segment is missing
 		}
 	})
 	// Pack the recent segments now: the process that uploaded them may still be running and may delete them.
-	return f.storePack(ctx)
+	return a.flushPack(ctx)
 }
 
 // resumeAfter rebuilds the change feed positions from the segment headers in the objects. The first object
 // must list all keyspaces. If an object is corrupt or has a newer format, resumeAfter records a gap and
 // returns false.
-func (f *Archiver) resumeAfter(ctx context.Context, objects []segment) (resumed bool, err error) {
+func (a *Archiver) resumeAfter(ctx context.Context, objects []segment) (resumed bool, err error) {
 	positions := map[uint32]position{}
 	var last *storedSegment
 	var recent pack
@@ -85,8 +85,8 @@ func (f *Archiver) resumeAfter(ctx context.Context, objects []segment) (resumed 
 	for firstRecent > 0 && objects[firstRecent-1].isRecent() {
 		firstRecent--
 	}
-	f.sinceCheckpointBytes = 0
-	err = f.archive.eachSegment(ctx, objects, func(s *storedSegment) error {
+	a.sinceCheckpointBytes = 0
+	err = a.archive.eachSegment(ctx, objects, func(s *storedSegment) error {
 		if !s.Delta {
 			clear(positions)
 		}
@@ -97,29 +97,29 @@ func (f *Archiver) resumeAfter(ctx context.Context, objects []segment) (resumed 
 			delete(positions, origin)
 		}
 		if firstRecent < len(objects) && !s.name.first.Before(objects[firstRecent].first) {
-			recent = recent.with(s.name, s.encoded)
+			recent = recent.withSegment(s.name, s.encoded)
 		}
-		f.countStored(s.name, len(s.encoded))
+		a.trackCheckpointDistance(s.name, len(s.encoded))
 		last = s
 		return nil
 	})
 	if reason := failure.ReasonOf(err); reason == failure.Corrupt || reason == failure.NewerFormat {
-		f.last = objects[len(objects)-1].last
-		f.noteGap("the last segments cannot be read", "error", err)
+		a.lastRecordAt = objects[len(objects)-1].last
+		a.recordGap("the last segments cannot be read", "error", err)
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	f.progress, f.last, f.open, f.pack = last.progress, last.name.last, segment{parent: last.name.id}, recent
-	f.cursor = changefeed.Cursor{ClusterID: last.ClusterID}
+	a.progress, a.lastRecordAt, a.open, a.pack = last.progress, last.name.last, segment{parent: last.name.id}, recent
+	a.cursor = changefeed.Cursor{ClusterID: last.ClusterID}
 	for _, p := range positions {
-		f.cursor.Resume(&metastorepb.ChangesPosition{Origin: p.Origin, Id: p.ID, Revision: p.Revision, Sub: p.Sub, Sum: p.Sum, Copying: p.Copying}, p.Whole)
+		a.cursor.Resume(&metastorepb.ChangesPosition{Origin: p.Origin, Id: p.ID, Revision: p.Revision, Sub: p.Sub, Sum: p.Sum, Copying: p.Copying}, p.BaseComplete)
 	}
-	if last.Recipients != f.recipients() { // start a base snapshot, so that later points do not need the old key
-		f.RoundBegan = time.Time{}
+	if last.Recipients != a.recipientsFingerprint() { // start a base snapshot, so that later points do not need the old key
+		a.GenerationStart = time.Time{}
 	}
-	f.publish()
-	f.o.Logger.Info("resuming after the last segment", "segment", last.File)
+	a.publishStatus()
+	a.config.Logger.Info("resuming after the last segment", "segment", last.File)
 	return true, nil
 }

@@ -22,67 +22,67 @@ type ArchiverStatus struct {
 	LastGap  time.Time `json:"lastGap,omitzero"`
 	// BaseComplete is false while a keyspace's first base snapshot, or the base snapshot after a gap, is in
 	// progress.
-	Whole bool `json:"whole"`
+	BaseComplete bool `json:"whole"`
 	// Reason and Message describe the current failure, if any.
 	Reason  failure.Reason `json:"reason,omitempty"`
 	Message string         `json:"message,omitempty"`
 }
 
 // Status returns the current status. It is safe to call concurrently with Run.
-func (f *Archiver) Status() ArchiverStatus {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.status
+func (a *Archiver) Status() ArchiverStatus {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.status
 }
 
-func (f *Archiver) changeStatus(change func(*ArchiverStatus)) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	change(&f.status)
+func (a *Archiver) updateStatus(change func(*ArchiverStatus)) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	change(&a.status)
 }
 
 // publishStatus copies the progress to the status. It must be called only when no records are buffered.
-func (f *Archiver) publish() {
-	f.changeStatus(func(s *ArchiverStatus) {
-		s.Until, s.Revision, s.Gaps, s.LastGap, s.Whole = f.Until, f.Revision, f.Gaps, f.LastGap, f.cursor.Whole()
+func (a *Archiver) publishStatus() {
+	a.updateStatus(func(s *ArchiverStatus) {
+		s.Until, s.Revision, s.Gaps, s.LastGap, s.BaseComplete = a.Until, a.Revision, a.Gaps, a.LastGap, a.cursor.Complete()
 	})
 }
 
 // reportFailure records a failure in the status, and logs it unless it repeats the previous failure.
-func (f *Archiver) fail(what string, err error) {
-	message := what + ": " + err.Error()
-	if f.Status().Message != message {
-		f.o.Logger.Warn("failed to "+what+"; will retry", "error", err)
+func (a *Archiver) reportFailure(operation string, err error) {
+	message := operation + ": " + err.Error()
+	if a.Status().Message != message {
+		a.config.Logger.Warn("failed to "+operation+"; will retry", "error", err)
 	}
-	f.changeStatus(func(s *ArchiverStatus) { s.Reason, s.Message = failure.ReasonOf(err), message })
+	a.updateStatus(func(s *ArchiverStatus) { s.Reason, s.Message = failure.ReasonOf(err), message })
 }
 
-func (f *Archiver) succeeded() {
-	if f.Status().Reason != "" {
-		f.o.Logger.Info("archiving resumed")
-		f.changeStatus(func(s *ArchiverStatus) { s.Reason, s.Message = "", "" })
+func (a *Archiver) clearFailure() {
+	if a.Status().Reason != "" {
+		a.config.Logger.Info("archiving resumed")
+		a.updateStatus(func(s *ArchiverStatus) { s.Reason, s.Message = "", "" })
 	}
 }
 
 // Handler serves /status, /metrics and /livez.
-func (f *Archiver) Handler() http.Handler {
+func (a *Archiver) Handler() http.Handler {
 	seconds := func(t time.Time) float64 { return float64(max(t.UnixMilli(), 0)) / 1000 }
 	metrics := prometheus.NewRegistry()
 	metrics.MustRegister(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "metastore_changes_from_timestamp_seconds", Help: "Unix time of the oldest recovery point in the change archive."},
-			func() float64 { return seconds(f.Status().From) }),
+			func() float64 { return seconds(a.Status().From) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "metastore_changes_until_timestamp_seconds", Help: "Unix time of the newest recovery point in the change archive."},
-			func() float64 { return seconds(f.Status().Until) }),
+			func() float64 { return seconds(a.Status().Until) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "metastore_changes_gaps_total", Help: "Total number of gaps in the change archive, where " +
 			"changes were lost before they were archived."},
-			func() float64 { return float64(f.Status().Gaps) }),
+			func() float64 { return float64(a.Status().Gaps) }),
 	)
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(metrics, promhttp.HandlerOpts{}))
 	mux.HandleFunc("GET /livez", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(f.Status()) // fails only if the client has disconnected
+		_ = json.NewEncoder(w).Encode(a.Status()) // fails only if the client has disconnected
 	})
 	return mux
 }

@@ -10,7 +10,7 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-var quiet = slog.New(slog.DiscardHandler)
+var discardLogger = slog.New(slog.DiscardHandler)
 
 func write(t *testing.T, name string, b []byte) {
 	t.Helper()
@@ -29,14 +29,14 @@ func read(t *testing.T, name string) []byte {
 }
 
 // wantReason checks that err has one of the given reasons.
-func wantReason(t *testing.T, what string, err error, reasons ...failure.Reason) {
+func wantReason(t *testing.T, operation string, err error, reasons ...failure.Reason) {
 	t.Helper()
 	for _, r := range reasons {
 		if err != nil && failure.ReasonOf(err) == r {
 			return
 		}
 	}
-	t.Errorf("%s: the reason is %s, want one of %v: %v", what, failure.ReasonOf(err), reasons, err)
+	t.Errorf("%s: the reason is %s, want one of %v: %v", operation, failure.ReasonOf(err), reasons, err)
 }
 
 // openDir returns the destination for a local directory.

@@ -30,10 +30,10 @@ import (
 // Only the head is ever overwritten. Every other object names its parent, so a delayed upload or a second
 // archiver merely creates a branch.
 const (
-	archiveDir  = "changes-2"
-	recentDir   = "recent"
-	headFile    = "head.json"
-	segmentTime = "20060102T150405.000Z"
+	archiveDir     = "changes-2"
+	recentDir      = "recent"
+	headFile       = "head.json"
+	nameTimeFormat = "20060102T150405.000Z"
 )
 
 // segment is the parsed name of an object. It describes either a single segment, or all segments of a pack as
@@ -48,12 +48,12 @@ type segment struct {
 	id, parent uint64
 	// startsBase reports that a base snapshot starts here, so that no earlier segment is needed.
 	// completesBase reports that the base snapshot is completed here.
-	full, whole bool
+	startsBase, completesBase bool
 	// hasCheckpoint reports that the first record is a checkpoint. hasBreak reports that a keyspace is
 	// deleted or has a gap here, which is the only way for the revision under a keyspace name to decrease.
-	checkpoint, breaks bool
+	hasCheckpoint, hasBreak bool
 	// prefetched holds the object's contents if prefetchRecent has downloaded them.
-	fetched string
+	prefetched string
 }
 
 // extend returns the description of a pack that consists of s followed by next. s may be the zero value.
@@ -61,23 +61,23 @@ func (s segment) extend(next segment) segment {
 	if s.id == 0 {
 		return next
 	}
-	s.last, s.id, s.whole, s.breaks = next.last, next.id, s.whole || next.whole, s.breaks || next.breaks
+	s.last, s.id, s.completesBase, s.hasBreak = next.last, next.id, s.completesBase || next.completesBase, s.hasBreak || next.hasBreak
 	return s
 }
 
-func (s segment) file() string {
+func (s segment) fileName() string {
 	flag := func(set bool, name string) string {
 		if set {
 			return "-" + name
 		}
 		return ""
 	}
-	return fmt.Sprintf("%s-%dms-%016x-%016x%s%s%s%s.changes", s.first.UTC().Format(segmentTime), s.last.UnixMilli()-s.first.UnixMilli(), s.id, s.parent,
-		flag(s.full, "full"), flag(s.whole, "whole"), flag(s.checkpoint, "checkpoint"), flag(s.breaks, "break"))
+	return fmt.Sprintf("%s-%dms-%016x-%016x%s%s%s%s.changes", s.first.UTC().Format(nameTimeFormat), s.last.UnixMilli()-s.first.UnixMilli(), s.id, s.parent,
+		flag(s.startsBase, "full"), flag(s.completesBase, "whole"), flag(s.hasCheckpoint, "checkpoint"), flag(s.hasBreak, "break"))
 }
 
 // objectName returns the segment's full name at the destination, within the named archive.
-func (s segment) in(name string) string { return path.Join(name, s.dir, s.file()) }
+func (s segment) objectName(name string) string { return path.Join(name, s.dir, s.fileName()) }
 
 // isRecent reports whether the object is a small segment that a pack will replace.
 func (s segment) isRecent() bool { return path.Base(path.Dir(s.dir)) == recentDir }
@@ -92,45 +92,45 @@ func parseSegment(file string) (s segment, ok bool) {
 	}
 	var errs [4]error
 	var millis int64
-	s.first, errs[0] = time.Parse(segmentTime, m[1])
+	s.first, errs[0] = time.Parse(nameTimeFormat, m[1])
 	millis, errs[1] = strconv.ParseInt(m[2], 10, 64)
 	s.id, errs[2] = strconv.ParseUint(m[3], 16, 64)
 	s.parent, errs[3] = strconv.ParseUint(m[4], 16, 64)
 	s.last = time.UnixMilli(s.first.UnixMilli() + millis).UTC()
-	s.full, s.whole, s.checkpoint, s.breaks = m[5] != "", m[6] != "", m[7] != "", m[8] != ""
-	return s, errors.Join(errs[:]...) == nil && s.id != 0 && s.file() == file
+	s.startsBase, s.completesBase, s.hasCheckpoint, s.hasBreak = m[5] != "", m[6] != "", m[7] != "", m[8] != ""
+	return s, errors.Join(errs[:]...) == nil && s.id != 0 && s.fileName() == file
 }
 
 // generationDir is the name of a generation's directory. The name starts with progress.ArchivedMillis at the
 // generation's first segment, so names sort by age even if the wall clock has jumped.
-type roundDir string
+type generationDir string
 
 // archivedDigits is the width of the numeric prefix of a generationDir.
 const archivedDigits = 14
 
-var roundPattern = regexp.MustCompile(`^[0-9]{14}-[0-9T.]+Z-[0-9a-f]{16}$`)
+var generationPattern = regexp.MustCompile(`^[0-9]{14}-[0-9T.]+Z-[0-9a-f]{16}$`)
 
-func newRoundDir(archivedMillis int64, first segment) roundDir {
-	return roundDir(fmt.Sprintf("%0*d-%s-%016x", archivedDigits, archivedMillis, first.first.UTC().Format(segmentTime), first.id))
+func newGenerationDir(archivedMillis int64, first segment) generationDir {
+	return generationDir(fmt.Sprintf("%0*d-%s-%016x", archivedDigits, archivedMillis, first.first.UTC().Format(nameTimeFormat), first.id))
 }
 
-func (d roundDir) valid() bool { return roundPattern.MatchString(string(d)) }
+func (d generationDir) valid() bool { return generationPattern.MatchString(string(d)) }
 
 // sortKey returns the numeric prefix of the name, or "" for the zero value.
-func (d roundDir) sortKey() string {
+func (d generationDir) sortKey() string {
 	key, _, _ := strings.Cut(string(d), "-")
 	return key
 }
 
-func (d roundDir) archivedMillis() int64 {
+func (d generationDir) archivedMillis() int64 {
 	millis, _ := strconv.ParseInt(d.sortKey(), 10, 64) // valid has verified that the key is numeric
 	return millis
 }
 
 // packsDir returns the directory of the generation's packs, relative to the archive.
-func (d roundDir) packs() string { return path.Join(archiveDir, string(d)) }
+func (d generationDir) packsDir() string { return path.Join(archiveDir, string(d)) }
 
 // recentDir returns the directory of the segments that follow the given pack, relative to the archive.
-func (d roundDir) recent(pack uint64) string {
-	return path.Join(d.packs(), recentDir, fmt.Sprintf("%016x", pack))
+func (d generationDir) recentDir(pack uint64) string {
+	return path.Join(d.packsDir(), recentDir, fmt.Sprintf("%016x", pack))
 }

@@ -24,9 +24,9 @@ import (
 // newest generation shows whether a listing reached the end. A stale or missing head does not hide any
 // generation.
 type archiveHead struct {
-	Format int      `json:"format"`
-	Oldest roundDir `json:"oldest"`
-	Newest roundDir `json:"newest"`
+	Format int           `json:"format"`
+	Oldest generationDir `json:"oldest"`
+	Newest generationDir `json:"newest"`
 }
 
 // maxHeadBytes limits how much of the head object is read.
@@ -66,19 +66,19 @@ func (a Archive) writeHead(ctx context.Context, h archiveHead) error {
 
 // listGenerations returns the generation directories, oldest first. If known is not empty, it is included
 // even if the listing lacks it.
-func (a Archive) listRounds(ctx context.Context, known roundDir) (dirs []roundDir, head archiveHead, err error) {
+func (a Archive) listGenerations(ctx context.Context, known generationDir) (dirs []generationDir, head archiveHead, err error) {
 	if head, err = a.readHead(ctx); err != nil {
 		return nil, head, err
 	}
-	dirs = []roundDir{known, head.Newest}
+	dirs = []generationDir{known, head.Newest}
 	err = a.Store.List(ctx, path.Join(a.Name, archiveDir), head.Oldest.sortKey(), func(name string, isDir bool) error {
 		if isDir {
-			dirs = append(dirs, roundDir(name))
+			dirs = append(dirs, generationDir(name))
 		}
 		return nil
 	})
 	slices.Sort(dirs)
-	return slices.DeleteFunc(slices.Compact(dirs), func(d roundDir) bool { return !d.valid() }), head, err
+	return slices.DeleteFunc(slices.Compact(dirs), func(d generationDir) bool { return !d.valid() }), head, err
 }
 
 // listDir returns the segments and packs in a directory of the archive, oldest first.
@@ -103,7 +103,7 @@ func sortSegments(all []segment) {
 }
 
 // parentIDs returns the set of segment IDs that have a child.
-func parentsOf(all []segment) map[uint64]bool {
+func parentIDs(all []segment) map[uint64]bool {
 	parents := make(map[uint64]bool, len(all))
 	for _, s := range all {
 		parents[s.parent] = true
@@ -113,31 +113,31 @@ func parentsOf(all []segment) map[uint64]bool {
 
 // liveTailLength is the number of newest generations, and of newest packs in each, that are searched for
 // recent segments even though they have a successor. A second archiver may have written that successor.
-const liveWindow = 3
+const liveTailLength = 3
 
 // withRecent returns the packs of a generation together with its recent segments. parents is the set of packs
 // that have a successor. The packs are listed again at the end, because the archiver may have replaced
 // segments in the meantime.
-func (a Archive) withRecent(ctx context.Context, d roundDir, packs []segment, parents map[uint64]bool, live bool) ([]segment, error) {
-	var followed []uint64
+func (a Archive) withRecent(ctx context.Context, d generationDir, packs []segment, parents map[uint64]bool, live bool) ([]segment, error) {
+	var packsToCheck []uint64
 	known := make(map[uint64]bool, len(packs))
 	for i, p := range packs {
-		if known[p.id] = true; !parents[p.id] || live && i >= len(packs)-liveWindow {
-			followed = append(followed, p.id)
+		if known[p.id] = true; !parents[p.id] || live && i >= len(packs)-liveTailLength {
+			packsToCheck = append(packsToCheck, p.id)
 		}
 	}
 	var err error
 	if live { // segments that follow a missing pack prove that the generation continues past it
-		err = a.Store.List(ctx, path.Join(a.Name, d.packs(), recentDir), "", func(name string, _ bool) error {
+		err = a.Store.List(ctx, path.Join(a.Name, d.packsDir(), recentDir), "", func(name string, _ bool) error {
 			if id, err := strconv.ParseUint(name, 16, 64); err == nil && !known[id] {
-				followed = append(followed, id)
+				packsToCheck = append(packsToCheck, id)
 			}
 			return nil
 		})
 	}
 	recent := map[uint64][]segment{}
-	for i := 0; i < len(followed) && err == nil; i++ {
-		recent[followed[i]], err = a.listDir(ctx, d.recent(followed[i]))
+	for i := 0; i < len(packsToCheck) && err == nil; i++ {
+		recent[packsToCheck[i]], err = a.listDir(ctx, d.recentDir(packsToCheck[i]))
 	}
 	if err != nil {
 		return nil, err
@@ -145,7 +145,7 @@ func (a Archive) withRecent(ctx context.Context, d roundDir, packs []segment, pa
 	if len(recent) == 0 {
 		return packs, nil
 	}
-	if packs, err = a.listDir(ctx, d.packs()); err != nil {
+	if packs, err = a.listDir(ctx, d.packsDir()); err != nil {
 		return nil, err
 	}
 	for _, p := range packs {
@@ -161,37 +161,37 @@ func (a Archive) withRecent(ctx context.Context, d roundDir, packs []segment, pa
 }
 
 // errGenerationMissing indicates that the listed segments may not include the newest ones.
-var errRoundMissing = errors.New("its newest generation is missing")
+var errGenerationMissing = errors.New("its newest generation is missing")
 
 // listSegments returns all segments and packs of a change archive, oldest first. If it fails with
 // errGenerationMissing, it still returns the objects that exist.
 func listSegments(ctx context.Context, s destination.Store, name string) ([]segment, error) {
 	a := Archive{Store: s, Name: name}
-	all, err := a.listDir(ctx, flatDir)
+	all, err := a.listDir(ctx, legacyDir)
 	if err != nil {
 		return nil, err
 	}
-	dirs, head, err := a.listRounds(ctx, "")
+	dirs, head, err := a.listGenerations(ctx, "")
 	if err != nil {
 		return nil, err
 	}
 	packs := make([][]segment, len(dirs))
 	for i, d := range dirs {
-		if packs[i], err = a.listDir(ctx, d.packs()); err != nil {
+		if packs[i], err = a.listDir(ctx, d.packsDir()); err != nil {
 			return nil, err
 		}
 	}
-	parents := parentsOf(slices.Concat(packs...))
+	parents := parentIDs(slices.Concat(packs...))
 	var missing error
 	for i, d := range dirs {
-		objects, err := a.withRecent(ctx, d, packs[i], parents, i >= len(dirs)-liveWindow)
+		objects, err := a.withRecent(ctx, d, packs[i], parents, i >= len(dirs)-liveTailLength)
 		if err != nil {
 			return nil, err
 		}
 		if all = append(all, objects...); len(objects) > 0 {
 			missing = nil
 		} else if d == head.Newest {
-			missing = failure.Errorf(failure.Corrupt, "change archive %q is incomplete: %w (%s); pass a time to --until to restore from an older generation", name, errRoundMissing, d.packs())
+			missing = failure.Errorf(failure.Corrupt, "change archive %q is incomplete: %w (%s); pass a time to --until to restore from an older generation", name, errGenerationMissing, d.packsDir())
 		}
 	}
 	sortSegments(all)
@@ -203,21 +203,21 @@ func listSegments(ctx context.Context, s destination.Store, name string) ([]segm
 func (a Archive) Objects(ctx context.Context) (names []string, err error) {
 	all, err := listSegments(ctx, a.Store, a.Name)
 	for _, s := range all {
-		names = append(names, s.in(a.Name))
+		names = append(names, s.objectName(a.Name))
 	}
 	return names, err
 }
 
 // prefetchRecent downloads the recent segments in the list, a few megabytes at most. Otherwise the archiver
 // could delete them before a long restore reaches them.
-func (a Archive) fetchRecent(ctx context.Context, all []segment) error {
+func (a Archive) prefetchRecent(ctx context.Context, all []segment) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(2 * readAhead)
 	for i, s := range all {
 		if s.isRecent() {
 			group.Go(func() error {
 				b, err := fetchObject(ctx, a.Store, a.Name, s)
-				all[i].fetched = string(b)
+				all[i].prefetched = string(b)
 				return err
 			})
 		}
@@ -226,31 +226,31 @@ func (a Archive) fetchRecent(ctx context.Context, all []segment) error {
 }
 
 // maxListAttempts limits how often the archive is listed when the archiver replaces segments concurrently.
-const listTries = 5
+const maxListAttempts = 5
 
 // loadSegments lists the archive for reading and prefetches the recent segments. If the target time is so
 // recent that its segment may not have been uploaded yet, loadSegments waits for the segment.
-func (a Archive) segments(ctx context.Context, wanted time.Time) ([]segment, error) {
-	for try := 1; ; {
+func (a Archive) loadSegments(ctx context.Context, targetTime time.Time) ([]segment, error) {
+	for attempt := 1; ; {
 		all, err := listSegments(ctx, a.Store, a.Name)
 		switch {
-		case err != nil && (wanted.IsZero() || !errors.Is(err, errRoundMissing)):
+		case err != nil && (targetTime.IsZero() || !errors.Is(err, errGenerationMissing)):
 			return nil, err
 		case len(all) == 0:
 			return nil, failure.Errorf(failure.NotFound, "backup or change archive %q not found in %s", a.Name, a.Store)
-		case time.Since(wanted).Abs() < MaxPointDistance && newestOf(all).last.Before(wanted):
+		case time.Since(targetTime).Abs() < MaxPointDistance && newestSegment(all).last.Before(targetTime):
 			if sleep(ctx, MinFlushInterval); ctx.Err() != nil {
 				return nil, failure.WithReason(failure.Failed, ctx.Err())
 			}
 			continue
 		}
-		if err := a.fetchRecent(ctx, all); failure.ReasonOf(err) != failure.NotFound || try == listTries {
+		if err := a.prefetchRecent(ctx, all); failure.ReasonOf(err) != failure.NotFound || attempt == maxListAttempts {
 			return all, err
 		}
-		try++
+		attempt++
 	}
 }
 
-func newestOf(all []segment) segment {
+func newestSegment(all []segment) segment {
 	return slices.MaxFunc(all, func(a, b segment) int { return a.last.Compare(b.last) })
 }

@@ -32,7 +32,7 @@ type countingStore struct {
 	// listLimit, if not 0, silently truncates a listing after that many entries, including deleted ones.
 	listLimit int
 	// afterList, if set, is called after each listing.
-	listed func(dir string)
+	afterList func(dir string)
 }
 
 type storeCost struct{ requests, listedEntries, putBytes int }
@@ -106,8 +106,8 @@ func (s *countingStore) List(_ context.Context, dir, after string, found func(na
 			return err
 		}
 	}
-	if s.listed != nil {
-		s.listed(dir)
+	if s.afterList != nil {
+		s.afterList(dir)
 	}
 	return nil
 }
@@ -160,15 +160,15 @@ func newModel(t *testing.T, keep, fullEvery time.Duration) *model {
 		Archive: Archive{Store: m.store, Name: "all"}, Compression: codec.None,
 		FlushInterval: time.Second, Retention: keep, BaseInterval: fullEvery, Logger: slog.New(slog.NewTextHandler(&m.log, nil)),
 	}
-	m.Archiver = &Archiver{o: o, packSegments: packSegments}
+	m.Archiver = &Archiver{config: o, segmentsPerPack: segmentsPerPack}
 	m.restart()
 	return m
 }
 
 func (m *model) restart() {
 	m.t.Helper()
-	f := NewArchiver(m.o)
-	f.now, f.packSegments = func() time.Time { return m.clock }, m.packSegments
+	f := NewArchiver(m.config)
+	f.now, f.segmentsPerPack = func() time.Time { return m.clock }, m.segmentsPerPack
 	m.Archiver = f
 	must(m.t)(nil, f.resume(m.t.Context()))
 }
@@ -204,7 +204,7 @@ func (m *model) respond() *metastorepb.ChangesResponse {
 		default:
 			c.AfterRevision, c.Position.Copying = was.Position.Revision, was.Position.Copying
 		}
-		if changefeed.Begins(c) || was.Position.Description == 0 {
+		if changefeed.Restarts(c) || was.Position.Description == 0 {
 			c.Description = &metastorepb.KeyspaceDescription{Name: k.name}
 		}
 		if c.Position.Copying {
@@ -220,18 +220,18 @@ func (m *model) respond() *metastorepb.ChangesResponse {
 func (m *model) step() time.Time {
 	m.t.Helper()
 	ctx := m.t.Context()
-	if m.clock = m.clock.Add(m.interval); m.isRoundDue() {
-		m.beginRound(ctx)
+	if m.clock = m.clock.Add(m.interval); m.isGenerationDue() {
+		m.beginGeneration(ctx)
 	}
 	for len(m.records) == 0 {
-		must(m.t)(m.accept(ctx, m.clock, m.respond()))
+		must(m.t)(m.handleResponse(ctx, m.clock, m.respond()))
 	}
-	must(m.t)(nil, m.Archiver.store(ctx))
+	must(m.t)(nil, m.Archiver.flush(ctx))
 	if m.dropReplaced(); len(m.pruneNow) > 0 {
 		<-m.pruneNow
 		must(m.t)(nil, m.prune(ctx))
 	}
-	return m.last
+	return m.lastRecordAt
 }
 
 // run steps through the given duration, with a write to the default keyspace before each step. It returns the
@@ -245,14 +245,14 @@ func (m *model) run(d time.Duration) (last time.Time) {
 	return last
 }
 
-func (m *model) find(u Target, keyspace string) (*found, error) {
+func (m *model) find(u Target, keyspace string) (*match, error) {
 	return m.archive.find(m.t.Context(), NewQuery(u, keyspace, false))
 }
 
 // want checks that a target selects the point at the given time, and replays that point.
 func (m *model) want(u Target, keyspace string, at time.Time) {
 	m.t.Helper()
-	r, err := m.archive.Replay(m.t.Context(), NewQuery(u, keyspace, false), "", changefeed.ContentsOptions{SizesOnly: true}, quiet)
+	r, err := m.archive.Replay(m.t.Context(), NewQuery(u, keyspace, false), "", changefeed.ContentsOptions{SizesOnly: true}, discardLogger)
 	if err != nil {
 		m.t.Fatalf("%+v of %q: %v", u, keyspace, err)
 	}

@@ -53,27 +53,27 @@ type Query struct {
 	Target
 	// selectKeyspace returns the keyspace that the query refers to, or nil if it does not exist. keyspaceName
 	// is used in error messages.
-	pick func(*changefeed.Cursor) *changefeed.Keyspace
-	name string
+	selectKeyspace func(*changefeed.Cursor) *changefeed.Keyspace
+	keyspaceName   string
 	// onlyKeyspace reports that the other keyspaces need not be restorable.
-	alone bool
+	onlyKeyspace bool
 	// clusterID, if not empty, selects among the histories that contain the revision.
 	clusterID string
 }
 
 // NewQuery returns a query for the named keyspace. An empty name means the default keyspace.
-func NewQuery(u Target, name string, alone bool) Query {
+func NewQuery(target Target, name string, onlyKeyspace bool) Query {
 	if name == "" {
 		name = changefeed.DefaultName
 	}
-	return Query{Target: u, name: name, alone: alone, pick: func(c *changefeed.Cursor) *changefeed.Keyspace { return c.Find(name) }}
+	return Query{Target: target, keyspaceName: name, onlyKeyspace: onlyKeyspace, selectKeyspace: func(c *changefeed.Cursor) *changefeed.Keyspace { return c.Find(name) }}
 }
 
 // PreferOwnKeyspace returns a query that ignores the keyspace name if the archive was written through the
 // address of a single keyspace, and selects that keyspace instead.
 func (g Query) PreferOwnKeyspace() Query {
-	named := g.pick
-	g.pick = func(c *changefeed.Cursor) *changefeed.Keyspace {
+	named := g.selectKeyspace
+	g.selectKeyspace = func(c *changefeed.Cursor) *changefeed.Keyspace {
 		// The changes of a cluster can have a single keyspace for a time. That one is not the tenant's.
 		if own := c.Get(0); own != nil && own.Position.Id != uint32(state.DefaultKeyspace) {
 			return own
@@ -84,24 +84,24 @@ func (g Query) PreferOwnKeyspace() Query {
 }
 
 // match is a recovery point together with the generation that contains it.
-type found struct {
+type match struct {
 	Point
-	round  *round
-	origin uint32
+	generation *generation
+	origin     uint32
 }
 
 // pointAt returns the recovery point just after a response, or nil if the keyspaces that the query needs
 // cannot be restored there.
-func (g Query) pointAt(r *round, at time.Time, response *metastorepb.ChangesResponse, c *changefeed.Cursor, k *changefeed.Keyspace) *found {
-	if k == nil || response.More || !k.Whole || !g.alone && !c.Whole() {
+func (g Query) pointAt(r *generation, at time.Time, response *metastorepb.ChangesResponse, c *changefeed.Cursor, k *changefeed.Keyspace) *match {
+	if k == nil || response.More || !k.Complete || !g.onlyKeyspace && !c.Complete() {
 		return nil
 	}
-	return &found{Point{Time: at, Keyspace: k.Description.GetName(), Revision: k.Position.Revision, Pinnable: true}, r, k.Position.Origin}
+	return &match{Point{Time: at, Keyspace: k.Description.GetName(), Revision: k.Position.Revision, Pinnable: true}, r, k.Position.Origin}
 }
 
 // find returns the recovery point that the query selects.
-func (a Archive) find(ctx context.Context, g Query) (*found, error) {
-	all, err := a.segments(ctx, g.Time)
+func (a Archive) find(ctx context.Context, g Query) (*match, error) {
+	all, err := a.loadSegments(ctx, g.Time)
 	if err != nil {
 		return nil, err
 	}
@@ -109,11 +109,11 @@ func (a Archive) find(ctx context.Context, g Query) (*found, error) {
 		return a.findRevision(ctx, all, g)
 	}
 	if g.Latest {
-		past, goesOn := upToNow(all, time.Now())
-		if goesOn {
+		past, continuesInFuture := withoutFuture(all, time.Now())
+		if continuesInFuture {
 			return nil, failure.Errorf(failure.TargetUnreachable, "cannot determine the latest recovery point: change archive %q "+
 				"extends to %s, which is in the future; a clock is wrong, so pass a time to --until",
-				a.Name, newestOf(all).last.Format(TimeFormat))
+				a.Name, newestSegment(all).last.Format(TimeFormat))
 		}
 		all = past
 	}
@@ -124,36 +124,36 @@ func (a Archive) find(ctx context.Context, g Query) (*found, error) {
 type timeSearch struct {
 	// before and after are the nearest points on each side of the target, or nil. reached reports that before
 	// satisfies the query.
-	before, after *found
+	before, after *match
 	reached       bool
 	// startsLater reports that the generation has no point at or before the target time.
-	tooLate bool
+	startsLater bool
 }
 
 // searchTime scans a generation around the target time. If skipLater is true, it does not look for the
 // following point in a generation that starts after the target.
-func (a Archive) searchTime(ctx context.Context, r *round, g Query, hurry bool) (s timeSearch, err error) {
-	if hurry && !g.Latest && r.segments[0].first.After(g.Time) {
-		return timeSearch{tooLate: true}, nil
+func (a Archive) searchTime(ctx context.Context, r *generation, g Query, skipLater bool) (s timeSearch, err error) {
+	if skipLater && !g.Latest && r.segments[0].first.After(g.Time) {
+		return timeSearch{startsLater: true}, nil
 	}
-	starts := r.starts()
+	starts := r.scanStarts()
 	i := len(starts) - 1
-	for i > 0 && !g.Latest && r.segments[starts[i]].first.After(g.Time) && (g.alone || starts[i] > r.wholeIndex()) {
+	for i > 0 && !g.Latest && r.segments[starts[i]].first.After(g.Time) && (g.onlyKeyspace || starts[i] > r.baseCompleteIndex()) {
 		i--
 	}
-	err = stepBack(i, func(i int) (bool, error) {
+	err = retryFromEarlier(i, func(i int) (bool, error) {
 		s = timeSearch{}
-		sc := &scan{Query: g, round: r}
+		sc := &scan{Query: g, generation: r}
 		err := a.scan(ctx, sc, starts[i], len(r.segments), nil, func(at time.Time, response *metastorepb.ChangesResponse) error {
-			now := g.pointAt(r, at, response, &sc.cursor, g.pick(&sc.cursor))
+			point := g.pointAt(r, at, response, &sc.cursor, g.selectKeyspace(&sc.cursor))
 			if g.Latest || !at.After(g.Time) {
-				if now != nil {
-					s.before, s.reached = now, g.Latest || g.Time.Sub(at) <= MaxPointDistance
+				if point != nil {
+					s.before, s.reached = point, g.Latest || g.Time.Sub(at) <= MaxPointDistance
 				}
 				return nil
 			}
-			s.after, s.tooLate = now, s.before == nil
-			if s.reached || s.after != nil || s.tooLate && hurry {
+			s.after, s.startsLater = point, s.before == nil
+			if s.reached || s.after != nil || s.startsLater && skipLater {
 				return errStop
 			}
 			return nil
@@ -164,12 +164,12 @@ func (a Archive) searchTime(ctx context.Context, r *round, g Query, hurry bool) 
 }
 
 // findTime returns the newest point at or before the target time.
-func (a Archive) findTime(ctx context.Context, all []segment, g Query) (*found, error) {
-	var before, after *found
-	var later *round // a skipped generation that may have a nearer point than after
+func (a Archive) findTime(ctx context.Context, all []segment, g Query) (*match, error) {
+	var before, after *match
+	var later *generation // a skipped generation that may have a nearer point than after
 	reached := false
-	for _, r := range slices.Backward(roundsOf(all)) {
-		if before != nil && !r.last().After(before.Time) { // an older generation can have a later point only if two archivers ran
+	for _, r := range slices.Backward(buildGenerations(all)) {
+		if before != nil && !r.endTime().After(before.Time) { // an older generation can have a later point only if two archivers ran
 			continue
 		}
 		s, err := a.searchTime(ctx, r, g, true)
@@ -178,18 +178,18 @@ func (a Archive) findTime(ctx context.Context, all []segment, g Query) (*found, 
 			return nil, err
 		case s.after != nil:
 			after, later = s.after, nil
-		case s.tooLate && !r.wholeAt().IsZero():
+		case s.startsLater && !r.baseCompleteTime().IsZero():
 			later = r
 		}
 		if before == nil || s.before != nil && s.before.Time.After(before.Time) {
 			before, reached = s.before, s.reached
 		}
-		if reached && !g.Latest && !r.last().Before(g.Time) {
+		if reached && !g.Latest && !r.endTime().Before(g.Time) {
 			break
 		}
 	}
 	if reached {
-		return before, a.checkEnd(all, before.round, g)
+		return before, a.checkEnd(all, before.generation, g)
 	}
 	if later != nil {
 		s, err := a.searchTime(ctx, later, g, false)
@@ -200,41 +200,41 @@ func (a Archive) findTime(ctx context.Context, all []segment, g Query) (*found, 
 			after = s.after
 		}
 	}
-	return nil, a.unreachable(g, before, after)
+	return nil, a.unreachableError(g, before, after)
 }
 
 // checkEnd returns an error if a generation ends before the target only because a segment is missing.
-func (a Archive) checkEnd(all []segment, r *round, g Query) error {
-	if !g.Time.IsZero() && !g.Time.After(r.last()) {
+func (a Archive) checkEnd(all []segment, r *generation, g Query) error {
+	if !g.Time.IsZero() && !g.Time.After(r.endTime()) {
 		return nil
 	}
-	return a.checkParents(all, func(s segment) bool { return s.last.After(r.last()) })
+	return a.checkParents(all, func(s segment) bool { return s.last.After(r.endTime()) })
 }
 
 // unreachableError returns a TargetUnreachable error that lists the nearest recovery points.
-func (a Archive) unreachable(g Query, nearest ...*found) error {
-	wanted := "the latest point"
+func (a Archive) unreachableError(g Query, nearest ...*match) error {
+	target := "the latest point"
 	if g.Revision != 0 {
-		wanted = fmt.Sprint("revision ", g.Revision)
+		target = fmt.Sprint("revision ", g.Revision)
 		if !g.Time.IsZero() {
-			wanted += " at or before " + g.Time.Format(TimeFormat)
+			target += " at or before " + g.Time.Format(TimeFormat)
 		}
 	} else if !g.Latest {
-		wanted = g.Time.Format(TimeFormat)
+		target = g.Time.Format(TimeFormat)
 	}
-	var can []string
+	var available []string
 	for _, m := range nearest {
 		switch {
 		case m == nil:
 		case g.Revision != 0:
-			can = append(can, fmt.Sprint("revision ", m.Revision))
+			available = append(available, fmt.Sprint("revision ", m.Revision))
 		default:
-			can = append(can, m.Time.In(g.Time.Location()).Format(TimeFormat))
+			available = append(available, m.Time.In(g.Time.Location()).Format(TimeFormat))
 		}
 	}
-	if len(can) == 0 {
+	if len(available) == 0 {
 		return failure.Errorf(failure.TargetUnreachable, "cannot restore %s: change archive %q has no complete base snapshot of "+
-			"keyspace %q; use --keyspace to select another keyspace", wanted, a.Name, g.name)
+			"keyspace %q; use --keyspace to select another keyspace", target, a.Name, g.keyspaceName)
 	}
-	return failure.Errorf(failure.TargetUnreachable, "cannot restore %s of keyspace %q from change archive %q; nearest recovery points: %s", wanted, g.name, a.Name, strings.Join(can, " and "))
+	return failure.Errorf(failure.TargetUnreachable, "cannot restore %s of keyspace %q from change archive %q; nearest recovery points: %s", target, g.keyspaceName, a.Name, strings.Join(available, " and "))
 }

@@ -39,7 +39,7 @@ func TestClockThatJumpsAheadPrunesNothing(t *testing.T) {
 }
 
 // Generations with future timestamps expire normally once the clock is correct again.
-func TestRoundsFromAWrongClockExpire(t *testing.T) {
+func TestGenerationsFromWrongClockExpire(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, 20*time.Minute, 10*time.Minute)
 	m.clock = longAgo.AddDate(1, 0, 0)
@@ -54,7 +54,7 @@ func TestRoundsFromAWrongClockExpire(t *testing.T) {
 func TestListingsThatEndEarly(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, 10*time.Minute, 5*time.Minute)
-	m.packSegments, m.store.listLimit = 8, 10
+	m.segmentsPerPack, m.store.listLimit = 8, 10
 	for range 20 {
 		m.want(Target{Latest: true}, "", m.run(7*time.Minute))
 		m.restart()
@@ -66,17 +66,17 @@ func TestListingsThatEndEarly(t *testing.T) {
 	// Even a listing that lacks the active generation does not trigger a new base snapshot.
 	m.store.listLimit = 1
 	must(t)(nil, m.prune(t.Context()))
-	if m.currentRound().lost {
+	if m.currentGeneration().packMissing {
 		t.Error("the round counts as lost")
 	}
 }
 
-func TestLatestNeedsTheNewestRound(t *testing.T) {
+func TestLatestNeedsNewestGeneration(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, time.Hour, time.Minute)
 	early := m.run(30 * time.Second)
 	m.run(time.Minute)
-	must(t)(nil, m.archive.dropRound(t.Context(), m.currentRound().dir))
+	must(t)(nil, m.archive.deleteGeneration(t.Context(), m.currentGeneration().dir))
 	m.wantRefused(Target{Latest: true}, "", failure.Corrupt, "newest generation is missing")
 	m.want(Target{Time: early}, "", early)
 }
@@ -87,9 +87,9 @@ func TestPackIsStoredDuringARestore(t *testing.T) {
 	for listings := range 8 {
 		m := newModel(t, time.Hour, time.Hour)
 		last := m.run(time.Minute)
-		m.store.listed = func(string) {
+		m.store.afterList = func(string) {
 			if listings--; listings == -1 {
-				must(t)(nil, m.storePack(t.Context()))
+				must(t)(nil, m.flushPack(t.Context()))
 				m.dropReplaced()
 			}
 		}
@@ -105,7 +105,7 @@ func TestShortLivedSecondArchiver(t *testing.T) {
 	m.run(time.Minute)
 	regular := m.Archiver
 	m.restart()
-	m.RoundBegan = time.Time{}
+	m.GenerationStart = time.Time{}
 	m.run(time.Minute)
 	m.Archiver = regular
 	m.want(Target{Latest: true}, "", m.run(time.Minute))
@@ -122,7 +122,7 @@ func TestSecondArchiverOutlivesTheFirst(t *testing.T) {
 	m.run(time.Minute)
 	m.Archiver = first
 	m.run(time.Minute)
-	must(t)(nil, m.storePack(t.Context()))
+	must(t)(nil, m.flushPack(t.Context()))
 	m.dropReplaced()
 	m.Archiver = second
 	m.want(Target{Latest: true}, "", m.run(time.Minute))
@@ -130,11 +130,11 @@ func TestSecondArchiverOutlivesTheFirst(t *testing.T) {
 }
 
 // An archiver that is killed during a generation's first upload leaves an empty directory.
-func TestEmptyRoundIsNoGap(t *testing.T) {
+func TestEmptyGenerationIsNotAGap(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, time.Hour, time.Hour)
 	m.run(time.Minute)
-	m.store.set(path.Join("all", newRoundDir(m.ArchivedMillis+1, segment{first: m.clock, id: 1}).packs(), "x"+destination.PartInfix), []byte("x"))
+	m.store.set(path.Join("all", newGenerationDir(m.ArchivedMillis+1, segment{first: m.clock, id: 1}).packsDir(), "x"+destination.PartInfix), []byte("x"))
 	m.restart()
 	must(t)(nil, m.prune(t.Context()))
 	if m.want(Target{Latest: true}, "", m.run(time.Minute)); m.Status().Gaps > 0 {
@@ -145,7 +145,7 @@ func TestEmptyRoundIsNoGap(t *testing.T) {
 func TestArchiveOfFormat1IsContinued(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, 10*time.Minute, 5*time.Minute)
-	for _, file := range goldenObjects(t, goldenChanges[flatFormat]) {
+	for _, file := range goldenObjects(t, goldenArchives[legacyFormat]) {
 		m.store.set("all/changes/"+filepath.Base(file), read(t, file))
 	}
 	old := longAgo.Add(3001 * time.Millisecond)
@@ -161,9 +161,9 @@ func TestArchiveOfFormat1IsContinued(t *testing.T) {
 	// The newest object that older versions see has a format that they reject, and the minimum length of 45
 	// bytes that they check first.
 	m.restart()
-	flat := m.store.objects("/changes/")
-	if b := m.store.dirs["all/changes"][filepath.Base(flat[len(flat)-1])]; len(flat) != 4 || len(b) < 45 || b[len(segmentMagic)] != segmentFormat {
-		t.Errorf("the directory of format 1 has %v", flat)
+	legacy := m.store.objects("/changes/")
+	if b := m.store.dirs["all/changes"][filepath.Base(legacy[len(legacy)-1])]; len(legacy) != 4 || len(b) < 45 || b[len(segmentMagic)] != segmentFormat {
+		t.Errorf("the directory of format 1 has %v", legacy)
 	}
 	if m.run(15 * time.Minute); len(m.store.objects("/changes/")) > 0 {
 		t.Errorf("%v has not expired", m.store.objects("/changes/"))
@@ -171,12 +171,12 @@ func TestArchiveOfFormat1IsContinued(t *testing.T) {
 }
 
 // Format 1 generations expire one by one, so that the archive does not grow after an upgrade.
-func TestRoundsOfFormat1Expire(t *testing.T) {
+func TestFormat1GenerationsExpire(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, 30*time.Minute, 10*time.Minute)
 	for i := range uint64(40) {
 		at := longAgo.Add(time.Duration(i-40) * time.Minute)
-		m.store.set(segment{dir: flatDir, first: at, last: at, id: i + 1, parent: i, full: i%10 == 0, whole: i%10 == 1}.in("all"), []byte("unread"))
+		m.store.set(segment{dir: legacyDir, first: at, last: at, id: i + 1, parent: i, startsBase: i%10 == 0, completesBase: i%10 == 1}.objectName("all"), []byte("unread"))
 	}
 	m.clock = m.clock.Add(10_000 * time.Hour)
 	m.restart()

@@ -33,32 +33,32 @@ func (a Archive) Replay(ctx context.Context, g Query, clusterID string, o change
 		return nil, err
 	}
 	logger.Info("replaying changes up to the recovery point", "moment", m.Point.String())
-	o.Wanted = func(origin uint32) bool { return !g.alone || origin == m.origin }
+	o.Filter = func(origin uint32) bool { return !g.onlyKeyspace || origin == m.origin }
 	r := &Replay{Contents: changefeed.NewContents(o), Point: m.Point}
-	if err = r.read(ctx, a, m); err == nil {
+	if err = r.applyRecords(ctx, a, m); err == nil {
 		err = failure.CheckCluster(strconv.FormatUint(r.ClusterID, 16), clusterID)
 	}
 	if err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
-	r.Selected = slices.DeleteFunc(r.Keyspaces(), func(k *changefeed.Keyspace) bool { return !o.Wanted(k.Position.Origin) })
+	r.Selected = slices.DeleteFunc(r.Keyspaces(), func(k *changefeed.Keyspace) bool { return !o.Filter(k.Position.Origin) })
 	return r, nil
 }
 
 // applyRecords applies the generation's records up to the point's time, and then the changes of the point's
 // keyspace up to its revision.
-func (r *Replay) read(ctx context.Context, a Archive, m *found) error {
+func (r *Replay) applyRecords(ctx context.Context, a Archive, m *match) error {
 	reached := false
-	err := a.eachSegment(ctx, m.round.segments, func(s *storedSegment) error {
+	err := a.eachSegment(ctx, m.generation.segments, func(s *storedSegment) error {
 		r.Compression, r.Encryption = s.Compression, max(r.Encryption, s.Encryption)
-		return s.eachRecord(a.Identities, func(at time.Time, answer *metastorepb.ChangesResponse) (err error) {
+		return s.eachRecord(a.Identities, func(at time.Time, response *metastorepb.ChangesResponse) (err error) {
 			if at.After(m.Time) {
-				reached, err = r.AddUpTo(answer, m.origin, m.Revision)
-			} else if err = r.Add(answer); err == nil && at.Equal(m.Time) {
+				reached, err = r.AddUpTo(response, m.origin, m.Revision)
+			} else if err = r.Add(response); err == nil && at.Equal(m.Time) {
 				reached = r.Get(m.origin).Position.Revision == m.Revision
 			}
 			switch {
-			case err != nil && !errors.Is(err, changefeed.ErrDamaged):
+			case err != nil && !errors.Is(err, changefeed.ErrCorrupt):
 				return ContentsError(err)
 			case err == nil && reached:
 				return errStop
@@ -74,7 +74,7 @@ func (r *Replay) read(ctx context.Context, a Archive, m *found) error {
 
 // ContentsError attaches a failure reason to an error from changefeed.Contents.
 func ContentsError(err error) error {
-	if errors.Is(err, changefeed.ErrDamaged) {
+	if errors.Is(err, changefeed.ErrCorrupt) {
 		return failure.WithReason(failure.Corrupt, err)
 	}
 	return failure.LocalIO("sort the replayed keys", err)

@@ -41,7 +41,7 @@ func TestSearchAgreesWithTheWholeTimeline(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	r, m := rand.New(rand.NewPCG(seed, 1)), newModel(t, 1000*time.Hour, 12*time.Minute)
-	m.packSegments = 1 + r.IntN(5)
+	m.segmentsPerPack = 1 + r.IntN(5)
 	timelines, lives, origin := map[string][]observed{}, map[string]int{}, uint32(1)
 	for range 200 {
 		switch r.IntN(40) {

@@ -14,22 +14,22 @@ import (
 type history struct {
 	clusterID uint64
 	// startMillis is progress.HistoryStart in Unix milliseconds.
-	beganMillis int64
+	startMillis int64
 	origin      uint32
 }
 
 // revisionRun describes a gap-free run of changes to the queried keyspace, as observed by a scan.
-type stretch struct {
+type revisionRun struct {
 	history
-	round *round
+	generation *generation
 	// since is the time at which the run starts, and first is the keyspace's position at that time.
 	// startIndex is the index of the object at which the scan started.
-	since time.Time
-	first *metastorepb.ChangesPosition
-	start int
+	since      time.Time
+	first      *metastorepb.ChangesPosition
+	startIndex int
 	// startsBeforeScan reports that the run began before the scanned range. rewound reports that the revision
 	// decreased at the start of the run.
-	cut, rewound bool
+	startsBeforeScan, rewound bool
 	// until and last are the time and position at which the run passed the target revision, or ended.
 	until time.Time
 	last  *metastorepb.ChangesPosition
@@ -37,7 +37,7 @@ type stretch struct {
 	seenRevision int64
 	// point is the last recovery point at or before the target, or nil. Its revision advances with later
 	// changes, up to the target revision. If point is nil, next is the first recovery point after the target.
-	point, next *found
+	point, next *match
 	// archivedMillis is progress.ArchivedMillis at point. It is 0 in format 1.
 	archivedMillis int64
 }
@@ -45,27 +45,27 @@ type stretch struct {
 // revisionScan searches part of a generation for a revision.
 type revisionScan struct {
 	scan
-	stretches []*stretch
+	runs []*revisionRun
 	// current is the last element of runs, or nil while the keyspace does not exist.
-	current *stretch
+	current *revisionRun
 	// monotonicFrom, if not zero, is the time from which the revision cannot decrease within the scanned
 	// range. After that time, the scan stops as soon as it passes the target. If stopAtNext is set, the scan
 	// stops at the first point after the target.
 	monotonicFrom time.Time
-	wantsNext     bool
-	start         int
+	stopAtNext    bool
+	startIndex    int
 }
 
 // searchRevision returns the runs of a generation that are relevant to the query. It reads few objects,
 // because it uses binary search in ranges where the revision cannot decrease.
-func (a Archive) searchRevision(ctx context.Context, r *round, g Query) (stretches []*stretch, err error) {
-	starts := r.starts()
-	for len(starts) > 1 && g.isLate(r.segments[starts[len(starts)-1]].first) {
+func (a Archive) searchRevision(ctx context.Context, r *generation, g Query) (runs []*revisionRun, err error) {
+	starts := r.scanStarts()
+	for len(starts) > 1 && g.isAfterTarget(r.segments[starts[len(starts)-1]].first) {
 		starts = starts[:len(starts)-1]
 	}
 	ends := append(slices.Clone(starts[1:]), len(r.segments))
 	breaks := func(i int) bool {
-		return slices.ContainsFunc(r.segments[starts[i]:ends[i]], func(s segment) bool { return s.breaks || s.dir == flatDir })
+		return slices.ContainsFunc(r.segments[starts[i]:ends[i]], func(s segment) bool { return s.hasBreak || s.dir == legacyDir })
 	}
 	for lo, hi := 0, 0; lo < len(starts); lo = hi + 1 {
 		var monotonicFrom time.Time
@@ -79,22 +79,22 @@ func (a Archive) searchRevision(ctx context.Context, r *round, g Query) (stretch
 			return nil, err
 		}
 		var s *revisionScan
-		err = stepBack(lo+i, func(i int) (bool, error) {
-			s = &revisionScan{scan: scan{Query: g, round: r}, monotonicFrom: monotonicFrom, start: starts[i]}
-			err := a.scan(ctx, &s.scan, s.start, ends[hi], s.started, s.add)
-			return s.skippedPoints && len(s.stretches) > 0 && s.stretches[0].cut && s.stretches[0].point == nil && s.stretches[0].first.Revision <= g.Revision, err
+		err = retryFromEarlier(lo+i, func(i int) (bool, error) {
+			s = &revisionScan{scan: scan{Query: g, generation: r}, monotonicFrom: monotonicFrom, startIndex: starts[i]}
+			err := a.scan(ctx, &s.scan, s.startIndex, ends[hi], s.onCheckpoint, s.onRecord)
+			return s.skippedPoints && len(s.runs) > 0 && s.runs[0].startsBeforeScan && s.runs[0].point == nil && s.runs[0].first.Revision <= g.Revision, err
 		})
 		if err != nil {
 			return nil, err
 		}
-		stretches = append(stretches, s.stretches...)
+		runs = append(runs, s.runs...)
 	}
-	return stretches, nil
+	return runs, nil
 }
 
 // bisect returns the index of the last scan start whose checkpoint is at or before the target revision, or 0
 // if there is none.
-func (a Archive) bisect(ctx context.Context, r *round, g Query, starts []int) (int, error) {
+func (a Archive) bisect(ctx context.Context, r *generation, g Query, starts []int) (int, error) {
 	lo, hi := 0, len(starts)-1
 	for probes := 0; lo < hi; probes++ {
 		i := (lo + hi + 1) / 2
@@ -104,11 +104,11 @@ func (a Archive) bisect(ctx context.Context, r *round, g Query, starts []int) (i
 		case 1:
 			i = lo + 1
 		}
-		s := &scan{Query: g, round: r}
+		s := &scan{Query: g, generation: r}
 		if err := a.scan(ctx, s, starts[i], starts[i]+1, func() error { return errStop }, nil); err != nil {
 			return 0, err
 		}
-		if k := g.pick(&s.cursor); k != nil && k.Position.Revision > g.Revision {
+		if k := g.selectKeyspace(&s.cursor); k != nil && k.Position.Revision > g.Revision {
 			hi = i - 1
 		} else {
 			lo = i
@@ -118,60 +118,60 @@ func (a Archive) bisect(ctx context.Context, r *round, g Query, starts []int) (i
 }
 
 // isAfterTarget reports whether the query has a target time and at is later than that time.
-func (g Query) isLate(at time.Time) bool { return !g.Time.IsZero() && at.After(g.Time) }
+func (g Query) isAfterTarget(at time.Time) bool { return !g.Time.IsZero() && at.After(g.Time) }
 
 // onCheckpoint begins a run at the checkpoint where the scan starts.
-func (s *revisionScan) started() error {
-	if k := s.pick(&s.cursor); k != nil {
-		since := s.round.segments[0].first
-		if s.start > 0 {
-			since = s.round.segments[s.start-1].last
+func (s *revisionScan) onCheckpoint() error {
+	if k := s.selectKeyspace(&s.cursor); k != nil {
+		since := s.generation.segments[0].first
+		if s.startIndex > 0 {
+			since = s.generation.segments[s.startIndex-1].last
 		}
-		s.beginStretch(since, k)
-		s.current.cut = true
+		s.beginRun(since, k)
+		s.current.startsBeforeScan = true
 	}
 	return nil
 }
 
 func (s *revisionScan) historyOf(k *changefeed.Keyspace) history {
-	return history{s.cursor.ClusterID, s.header.HistoryBegan.UnixMilli(), k.Position.Origin}
+	return history{s.cursor.ClusterID, s.header.HistoryStart.UnixMilli(), k.Position.Origin}
 }
 
-func (s *revisionScan) beginStretch(at time.Time, k *changefeed.Keyspace) {
-	s.current = &stretch{history: s.historyOf(k), round: s.round, since: at, first: k.Position, start: s.start, until: at, last: k.Position, seenRevision: k.Position.Revision}
-	s.stretches = append(s.stretches, s.current)
+func (s *revisionScan) beginRun(at time.Time, k *changefeed.Keyspace) {
+	s.current = &revisionRun{history: s.historyOf(k), generation: s.generation, since: at, first: k.Position, startIndex: s.startIndex, until: at, last: k.Position, seenRevision: k.Position.Revision}
+	s.runs = append(s.runs, s.current)
 }
 
 // onRecord updates the runs with the next response.
-func (s *revisionScan) add(at time.Time, r *metastorepb.ChangesResponse) error {
-	k, late := s.pick(&s.cursor), s.isLate(at)
+func (s *revisionScan) onRecord(at time.Time, r *metastorepb.ChangesResponse) error {
+	k, late := s.selectKeyspace(&s.cursor), s.isAfterTarget(at)
 	begins := func(c *metastorepb.KeyspaceChanges) bool {
-		return changefeed.Begins(c) && c.Position.Origin == k.Position.Origin
+		return changefeed.Restarts(c) && c.Position.Origin == k.Position.Origin
 	}
-	if was := s.current; k == nil || was == nil || was.history != s.historyOf(k) || slices.ContainsFunc(r.Keyspaces, begins) {
+	if previous := s.current; k == nil || previous == nil || previous.history != s.historyOf(k) || slices.ContainsFunc(r.Keyspaces, begins) {
 		if s.current = nil; late {
 			return errStop
 		}
 		if k == nil {
 			return nil
 		}
-		s.beginStretch(at, k)
-		s.current.rewound = was != nil && k.Position.Revision <= was.seenRevision
+		s.beginRun(at, k)
+		s.current.rewound = previous != nil && k.Position.Revision <= previous.seenRevision
 	}
-	u, rev, now := s.current, k.Position.Revision, s.pointAt(s.round, at, r, &s.cursor, k)
+	u, rev, point := s.current, k.Position.Revision, s.pointAt(s.generation, at, r, &s.cursor, k)
 	if u.seenRevision = rev; u.last.Revision <= s.Revision {
 		u.until, u.last = at, k.Position
 	}
 	switch {
-	case now != nil && rev <= s.Revision && !late:
-		u.point, u.archivedMillis = now, s.header.ArchivedMillis
+	case point != nil && rev <= s.Revision && !late:
+		u.point, u.archivedMillis = point, s.header.ArchivedMillis
 	case u.point != nil: // replaying changes from the last point can reach any later revision
 		u.point.Revision = min(rev, s.Revision)
 	case rev > s.Revision && u.next == nil:
-		u.next = now
+		u.next = point
 	}
 	passed := rev > s.Revision && !s.monotonicFrom.IsZero() && !at.Before(s.monotonicFrom)
-	if late && (u.point == nil || now != nil || rev >= s.Revision) || passed || s.wantsNext && u.next != nil {
+	if late && (u.point == nil || point != nil || rev >= s.Revision) || passed || s.stopAtNext && u.next != nil {
 		return errStop
 	}
 	return nil

@@ -18,14 +18,14 @@ import (
 // generation is a base snapshot and the changes that depend on it, with each object following its parent. It
 // extends into the next generation until that generation's base snapshot is complete, so every recovery point
 // lies in a generation that contains all keys.
-type round struct {
+type generation struct {
 	segments []segment
 }
 
 // baseCompleteIndex returns the index of the object that completes the base snapshot, or the number of
 // objects if the base snapshot is incomplete.
-func (r *round) wholeIndex() int {
-	if i := slices.IndexFunc(r.segments, func(s segment) bool { return s.whole }); i >= 0 {
+func (r *generation) baseCompleteIndex() int {
+	if i := slices.IndexFunc(r.segments, func(s segment) bool { return s.completesBase }); i >= 0 {
 		return i
 	}
 	return len(r.segments)
@@ -33,18 +33,18 @@ func (r *round) wholeIndex() int {
 
 // baseCompleteTime returns the end time of the object that completes the base snapshot, or zero if the base
 // snapshot is incomplete.
-func (r *round) wholeAt() time.Time {
-	if i := r.wholeIndex(); i < len(r.segments) {
+func (r *generation) baseCompleteTime() time.Time {
+	if i := r.baseCompleteIndex(); i < len(r.segments) {
 		return r.segments[i].last
 	}
 	return time.Time{}
 }
 
-func (r *round) last() time.Time { return r.segments[len(r.segments)-1].last }
+func (r *generation) endTime() time.Time { return r.segments[len(r.segments)-1].last }
 
 // buildGenerations links sorted segments into generations, oldest first. Where the chain branches, it follows
 // the branch that reaches the latest time.
-func roundsOf(all []segment) (rounds []*round) {
+func buildGenerations(all []segment) (generations []*generation) {
 	reach, child := map[uint64]time.Time{}, map[uint64]segment{}
 	for _, s := range slices.Backward(all) { // children first: a segment is always later than its parent
 		if _, hasChild := reach[s.id]; !hasChild {
@@ -55,35 +55,35 @@ func roundsOf(all []segment) (rounds []*round) {
 		}
 	}
 	for _, s := range all {
-		if !s.full {
+		if !s.startsBase {
 			continue
 		}
-		r := &round{segments: []segment{s}}
-		for inNext := false; !inNext || !s.whole; {
+		r := &generation{segments: []segment{s}}
+		for inNext := false; !inNext || !s.completesBase; {
 			next, ok := child[s.id]
 			if !ok || !next.first.After(s.last) {
 				break
 			}
-			s, inNext = next, inNext || next.full
+			s, inNext = next, inNext || next.startsBase
 			r.segments = append(r.segments, s)
 		}
-		rounds = append(rounds, r)
+		generations = append(generations, r)
 	}
-	return rounds
+	return generations
 }
 
 // maxClockSkew is how far in the future a timestamp may be before it is attributed to a wrong clock.
-const wrongClock = time.Minute
+const maxClockSkew = time.Minute
 
 // withoutFuture returns the segments whose times are not in the future. continuesInFuture reports that the
 // newest of them has a child in the future, or that all segments are in the future. In that case it is
 // unknown which clock was right.
-func upToNow(all []segment, now time.Time) (past []segment, goesOn bool) {
-	past = slices.DeleteFunc(slices.Clone(all), func(s segment) bool { return s.last.Sub(now) > wrongClock })
+func withoutFuture(all []segment, now time.Time) (past []segment, continuesInFuture bool) {
+	past = slices.DeleteFunc(slices.Clone(all), func(s segment) bool { return s.last.Sub(now) > maxClockSkew })
 	if len(past) == 0 {
 		return nil, len(all) > 0
 	}
-	newest := newestOf(past)
+	newest := newestSegment(past)
 	return past, slices.ContainsFunc(all, func(s segment) bool { return s.parent == newest.id })
 }
 
@@ -108,17 +108,17 @@ func (a Archive) eachSegment(ctx context.Context, objects []segment, fn func(*st
 		err      error
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	var reading sync.WaitGroup
-	defer reading.Wait()
+	var downloads sync.WaitGroup
+	defer downloads.Wait()
 	defer cancel()
 	var results []chan result
 	for i, object := range objects {
 		for len(results) < min(len(objects), i+min(i+1, readAhead)) {
-			next, to := objects[len(results)], make(chan result, 1)
-			results = append(results, to)
-			reading.Go(func() {
+			next, done := objects[len(results)], make(chan result, 1)
+			results = append(results, done)
+			downloads.Go(func() {
 				segments, err := readObject(ctx, a.Store, a.Name, next)
-				to <- result{segments, err}
+				done <- result{segments, err}
 			})
 		}
 		r := <-results[i]
@@ -129,8 +129,8 @@ func (a Archive) eachSegment(ctx context.Context, objects []segment, fn func(*st
 		switch {
 		case errors.Is(err, errStop):
 			return nil
-		case errors.Is(err, changefeed.ErrDamaged):
-			return failure.Errorf(failure.Corrupt, "%s: %w", object.in(a.Name), err)
+		case errors.Is(err, changefeed.ErrCorrupt):
+			return failure.Errorf(failure.Corrupt, "%s: %w", object.objectName(a.Name), err)
 		case err != nil:
 			return failure.WithReason(failure.Failed, err)
 		}

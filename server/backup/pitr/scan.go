@@ -10,10 +10,10 @@ import (
 
 // scanStarts returns the indexes of the objects at which a scan can start: the first object, and those that
 // begin with a checkpoint.
-func (r *round) starts() []int {
+func (r *generation) scanStarts() []int {
 	starts := []int{0}
 	for i, s := range r.segments {
-		if i > 0 && s.checkpoint {
+		if i > 0 && s.hasCheckpoint {
 			starts = append(starts, i)
 		}
 	}
@@ -23,8 +23,8 @@ func (r *round) starts() []int {
 // scan tracks the keyspaces' positions through part of a generation, without retaining keys or values.
 type scan struct {
 	Query
-	round  *round
-	cursor changefeed.Cursor
+	generation *generation
+	cursor     changefeed.Cursor
 	// header is the header of the segment being read.
 	header *segmentHeader
 	// skippedPoints reports that there may be recovery points for the query before the scanned range.
@@ -34,16 +34,16 @@ type scan struct {
 // scan reads the objects [from, to) of a generation; from must be one of its scanStarts. It calls
 // onCheckpoint, if not nil, once the cursor is at the checkpoint, and fn after each response is applied to
 // the cursor. Both may return errStop.
-func (a Archive) scan(ctx context.Context, s *scan, from, to int, started func() error, fn recordFunc) error {
-	return a.eachSegment(ctx, s.round.segments[from:to], func(segment *storedSegment) error {
+func (a Archive) scan(ctx context.Context, s *scan, from, to int, onCheckpoint func() error, fn recordFunc) error {
+	return a.eachSegment(ctx, s.generation.segments[from:to], func(segment *storedSegment) error {
 		first := s.header == nil
 		if s.header = &segment.segmentHeader; first {
 			checkpoint, err := segment.readCheckpoint(a.Identities)
 			if err == nil && checkpoint != nil {
 				err = s.seek(from, checkpoint)
 			}
-			if err == nil && started != nil {
-				err = started()
+			if err == nil && onCheckpoint != nil {
+				err = onCheckpoint()
 			}
 			if err != nil {
 				return err
@@ -60,7 +60,7 @@ func (a Archive) scan(ctx context.Context, s *scan, from, to int, started func()
 
 // seek moves the cursor to the checkpoint of the object with the given index.
 func (s *scan) seek(object int, checkpoint *metastorepb.ChangesResponse) error {
-	afterBase := object > s.round.wholeIndex()
+	afterBase := object > s.generation.baseCompleteIndex()
 	for _, k := range checkpoint.Keyspaces {
 		// The archiver treats a keyspace as fully copied during a new base snapshot, because the previous
 		// generation has its keys. A scan of this generation alone must not.
@@ -69,13 +69,13 @@ func (s *scan) seek(object int, checkpoint *metastorepb.ChangesResponse) error {
 	if err := s.cursor.Add(checkpoint); err != nil {
 		return err
 	}
-	k := s.pick(&s.cursor)
-	s.skippedPoints = afterBase || s.alone && k != nil && k.Whole
+	k := s.selectKeyspace(&s.cursor)
+	s.skippedPoints = afterBase || s.onlyKeyspace && k != nil && k.Complete
 	return nil
 }
 
-// stepBack calls try with i, and with ever smaller numbers down to 0 for as long as try asks for that.
-func stepBack(i int, try func(i int) (again bool, err error)) error {
+// retryFromEarlier calls try with i, and with ever smaller numbers down to 0 for as long as try asks for that.
+func retryFromEarlier(i int, try func(i int) (again bool, err error)) error {
 	for step := 1; ; i, step = max(i-step, 0), 2*step {
 		if again, err := try(i); err != nil || !again || i == 0 {
 			return err

@@ -40,7 +40,7 @@ import (
 // segment.
 const (
 	segmentMagic  = "MSCHANGE"
-	flatFormat    = 1
+	legacyFormat  = 1
 	segmentFormat = 2
 	recordHeadLen = 8 + 4
 	// MaxSegmentBytes is the largest object or change feed response that is accepted.
@@ -67,24 +67,24 @@ type segmentHeader struct {
 // position is a metastorepb.ChangesPosition without the key at which the base snapshot continues, because
 // keys are confidential. A keyspace's unfinished base snapshot therefore restarts when the archiver restarts.
 type position struct {
-	Origin   uint32 `json:"origin"`
-	ID       uint32 `json:"id"`
-	Revision int64  `json:"revision"`
-	Sub      uint32 `json:"sub,omitempty"`
-	Sum      uint32 `json:"sum"`
-	Copying  bool   `json:"copying,omitempty"`
-	Whole    bool   `json:"whole"`
+	Origin       uint32 `json:"origin"`
+	ID           uint32 `json:"id"`
+	Revision     int64  `json:"revision"`
+	Sub          uint32 `json:"sub,omitempty"`
+	Sum          uint32 `json:"sum"`
+	Copying      bool   `json:"copying,omitempty"`
+	BaseComplete bool   `json:"whole"`
 }
 
 // encodeSegment serializes a segment for encodeObject.
-func encodeSegment(h *segmentHeader, records []byte, to []age.Recipient) ([]byte, error) {
+func encodeSegment(h *segmentHeader, records []byte, recipients []age.Recipient) ([]byte, error) {
 	header, err := json.Marshal(h)
 	if err != nil {
 		return nil, err
 	}
 	head := append(append(binary.BigEndian.AppendUint32(nil, uint32(len(header))), header...), 0, 0, 0, 0)
 	b := bytes.NewBuffer(head)
-	if err := codec.Encode(b, bytes.NewReader(records), h.Compression, to); err != nil {
+	if err := codec.Encode(b, bytes.NewReader(records), h.Compression, recipients); err != nil {
 		return nil, err
 	}
 	binary.BigEndian.PutUint32(b.Bytes()[len(head)-4:], uint32(b.Len()-len(head)))
@@ -117,41 +117,41 @@ type storedSegment struct {
 }
 
 // fetchObject downloads an object, unless it was prefetched.
-func fetchObject(ctx context.Context, s destination.Store, name string, of segment) ([]byte, error) {
-	if of.fetched != "" {
-		return []byte(of.fetched), nil
+func fetchObject(ctx context.Context, s destination.Store, name string, object segment) ([]byte, error) {
+	if object.prefetched != "" {
+		return []byte(object.prefetched), nil
 	}
-	r, size, err := s.Open(ctx, of.in(name))
+	r, size, err := s.Open(ctx, object.objectName(name))
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = r.Close() }() // read-only
 	if size > MaxSegmentBytes {
-		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid size of %d bytes", of.in(name), size)
+		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid size of %d bytes", object.objectName(name), size)
 	}
 	b := make([]byte, size)
 	if _, err := io.ReadFull(r, b); err != nil {
-		return nil, failure.WithReason(failure.Unreachable, fmt.Errorf("read %s: %w", of.in(name), err))
+		return nil, failure.WithReason(failure.Unreachable, fmt.Errorf("read %s: %w", object.objectName(name), err))
 	}
 	return b, nil
 }
 
 // readObject returns the segments of an object, at least one. It verifies that they match the object's name.
-func readObject(ctx context.Context, s destination.Store, name string, of segment) ([]*storedSegment, error) {
-	b, err := fetchObject(ctx, s, name, of)
+func readObject(ctx context.Context, s destination.Store, name string, object segment) ([]*storedSegment, error) {
+	b, err := fetchObject(ctx, s, name, object)
 	if err != nil {
 		return nil, err
 	}
 	all, err := decodeObject(b)
-	var together segment
+	var combined segment
 	for _, one := range all {
-		together = together.extend(one.name)
+		combined = combined.extend(one.name)
 	}
-	if err == nil && together.file() != of.file() {
-		err = failure.Errorf(failure.Corrupt, "the object was originally stored as %s", together.file())
+	if err == nil && combined.fileName() != object.fileName() {
+		err = failure.Errorf(failure.Corrupt, "the object was originally stored as %s", combined.fileName())
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", of.in(name), err)
+		return nil, fmt.Errorf("%s: %w", object.objectName(name), err)
 	}
 	return all, nil
 }
@@ -174,7 +174,7 @@ func decodeObject(b []byte) (all []*storedSegment, err error) {
 		if ok = ok && json.Unmarshal(header, &s.segmentHeader) == nil; ok {
 			s.name, ok = parseSegment(s.File)
 		}
-		if format == flatFormat {
+		if format == legacyFormat {
 			s.records, rest = rest, nil
 		} else if ok {
 			s.records, rest, ok = cutField(rest)
@@ -205,9 +205,9 @@ type recordFunc func(at time.Time, r *metastorepb.ChangesResponse) error
 
 // eachRecord calls fn for each response in the segment, skipping a checkpoint. Errors from fn are returned
 // unwrapped.
-func (s *storedSegment) eachRecord(keys []age.Identity, fn recordFunc) error {
-	skip := s.name.checkpoint
-	return s.decodeRecords(keys, func(at time.Time, r *metastorepb.ChangesResponse) error {
+func (s *storedSegment) eachRecord(identities []age.Identity, fn recordFunc) error {
+	skip := s.name.hasCheckpoint
+	return s.decodeRecords(identities, func(at time.Time, r *metastorepb.ChangesResponse) error {
 		if skip {
 			skip = false
 			return nil
@@ -217,11 +217,11 @@ func (s *storedSegment) eachRecord(keys []age.Identity, fn recordFunc) error {
 }
 
 // readCheckpoint returns the checkpoint at the start of the segment, or nil if there is none.
-func (s *storedSegment) readCheckpoint(keys []age.Identity) (checkpoint *metastorepb.ChangesResponse, err error) {
-	if !s.name.checkpoint {
+func (s *storedSegment) readCheckpoint(identities []age.Identity) (checkpoint *metastorepb.ChangesResponse, err error) {
+	if !s.name.hasCheckpoint {
 		return nil, nil
 	}
-	err = s.decodeRecords(keys, func(_ time.Time, r *metastorepb.ChangesResponse) error {
+	err = s.decodeRecords(identities, func(_ time.Time, r *metastorepb.ChangesResponse) error {
 		checkpoint = r
 		return errStop
 	})
@@ -231,11 +231,11 @@ func (s *storedSegment) readCheckpoint(keys []age.Identity) (checkpoint *metasto
 	return checkpoint, err
 }
 
-func (s *storedSegment) decodeRecords(keys []age.Identity, fn recordFunc) error {
-	if s.Encryption != "" && len(keys) == 0 {
+func (s *storedSegment) decodeRecords(identities []age.Identity, fn recordFunc) error {
+	if s.Encryption != "" && len(identities) == 0 {
 		return failure.Errorf(failure.WrongKey, "the change archive is encrypted: specify --age-identity-file")
 	}
-	plain, err := codec.Decode(bytes.NewReader(s.records), s.Compression, s.Encryption, keys)
+	plain, err := codec.Decode(bytes.NewReader(s.records), s.Compression, s.Encryption, identities)
 	if noKey := new(*age.NoIdentityMatchError); errors.As(err, noKey) {
 		return failure.Errorf(failure.WrongKey, "cannot decrypt %s: no identity in --age-identity-file matches its recipients", s.File)
 	}

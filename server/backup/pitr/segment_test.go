@@ -18,7 +18,7 @@ import (
 
 // Segments are written as "ID<PARENT", with f if they start a base snapshot and w if they complete one. Each
 // starts a second after the previous one.
-func TestRounds(t *testing.T) {
+func TestBuildGenerations(t *testing.T) {
 	for segments, want := range map[string]string{
 		"1<0fw 2<1 3<2":               "[1 2 3]",
 		"1<0f 2<1w 3<2f 4<3w 5<4":     "[1 2 3 4] [3 4 5]",
@@ -31,15 +31,15 @@ func TestRounds(t *testing.T) {
 	} {
 		var all []segment
 		for i, text := range strings.Fields(segments) {
-			s := segment{first: longAgo.Add(time.Duration(i) * time.Second), full: strings.Contains(text, "f"), whole: strings.Contains(text, "w")}
+			s := segment{first: longAgo.Add(time.Duration(i) * time.Second), startsBase: strings.Contains(text, "f"), completesBase: strings.Contains(text, "w")}
 			s.id, s.parent, s.last = uint64(text[0]-'0'), uint64(text[2]-'0'), s.first
-			if again, ok := parseSegment(s.file()); !ok || again != s {
-				t.Errorf("%s is read as %+v, want %+v", s.file(), again, s)
+			if again, ok := parseSegment(s.fileName()); !ok || again != s {
+				t.Errorf("%s is read as %+v, want %+v", s.fileName(), again, s)
 			}
 			all = append(all, s)
 		}
 		var got []string
-		for _, r := range roundsOf(all) {
+		for _, r := range buildGenerations(all) {
 			var ids []uint64
 			for _, s := range r.segments {
 				ids = append(ids, s.id)
@@ -54,7 +54,7 @@ func TestRounds(t *testing.T) {
 
 // FuzzSegment adds a valid checksum to each input, so that it reaches all decoders.
 func FuzzSegment(f *testing.F) {
-	for _, file := range slices.Concat(goldenObjects(f, goldenChanges[flatFormat]), goldenObjects(f, goldenChanges[segmentFormat])) {
+	for _, file := range slices.Concat(goldenObjects(f, goldenArchives[legacyFormat]), goldenObjects(f, goldenArchives[segmentFormat])) {
 		b, err := os.ReadFile(file)
 		if err != nil {
 			f.Fatal(err)
@@ -97,7 +97,7 @@ func FuzzSegment(f *testing.F) {
 }
 
 // goldenArchives holds a change archive of each format, written by the first version that supported it.
-var goldenChanges = map[int]string{flatFormat: "testdata/changes1", segmentFormat: "testdata/changes2"}
+var goldenArchives = map[int]string{legacyFormat: "testdata/changes1", segmentFormat: "testdata/changes2"}
 
 // goldenObjects returns the paths of the objects in a change archive, oldest first.
 func goldenObjects(t testing.TB, dest string) (files []string) {
@@ -106,7 +106,7 @@ func goldenObjects(t testing.TB, dest string) (files []string) {
 		t.Fatal(err)
 	}
 	for _, s := range all {
-		files = append(files, filepath.Join(dest, s.in("all")))
+		files = append(files, filepath.Join(dest, s.objectName("all")))
 	}
 	return files
 }

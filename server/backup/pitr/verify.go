@@ -23,37 +23,37 @@ func (s Window) String() string {
 
 // VerifyAll reads every generation and returns the recovery windows. For an encrypted archive without
 // identities, it can only verify the checksums and that no segment is missing.
-func (a Archive) VerifyAll(ctx context.Context) (spans []Window, err error) {
-	all, err := a.segments(ctx, time.Time{})
+func (a Archive) VerifyAll(ctx context.Context) (windows []Window, err error) {
+	all, err := a.loadSegments(ctx, time.Time{})
 	if err != nil {
 		return nil, err
 	}
-	rounds := roundsOf(all)
+	generations := buildGenerations(all)
 	// Ignore segments before the first base snapshot, because they are being pruned.
-	if err := a.checkParents(all, func(s segment) bool { return len(rounds) == 0 || s.first.After(rounds[0].segments[0].first) }); err != nil {
+	if err := a.checkParents(all, func(s segment) bool { return len(generations) == 0 || s.first.After(generations[0].segments[0].first) }); err != nil {
 		return nil, err
 	}
-	note := func(at time.Time) {
-		switch n := len(spans); {
-		case n == 0 || at.Sub(spans[n-1].Until) > MaxPointDistance:
-			spans = append(spans, Window{at, at})
-		case at.After(spans[n-1].Until):
-			spans[n-1].Until = at
+	addPoint := func(at time.Time) {
+		switch n := len(windows); {
+		case n == 0 || at.Sub(windows[n-1].Until) > MaxPointDistance:
+			windows = append(windows, Window{at, at})
+		case at.After(windows[n-1].Until):
+			windows[n-1].Until = at
 		}
 	}
-	for _, r := range rounds {
+	for _, r := range generations {
 		var cursor changefeed.Cursor
 		err := a.eachSegment(ctx, r.segments, func(s *storedSegment) error {
 			if s.Encryption != "" && len(a.Identities) == 0 {
-				if whole := r.wholeAt(); !whole.IsZero() && !s.Until.Before(whole) {
-					note(s.Until)
+				if baseComplete := r.baseCompleteTime(); !baseComplete.IsZero() && !s.Until.Before(baseComplete) {
+					addPoint(s.Until)
 				}
 				return nil
 			}
-			return s.eachRecord(a.Identities, func(at time.Time, answer *metastorepb.ChangesResponse) error {
-				err := errors.Join(changefeed.CheckRows(answer), cursor.Add(answer))
-				if !answer.More && cursor.Whole() {
-					note(at)
+			return s.eachRecord(a.Identities, func(at time.Time, response *metastorepb.ChangesResponse) error {
+				err := errors.Join(changefeed.CheckRows(response), cursor.Add(response))
+				if !response.More && cursor.Complete() {
+					addPoint(at)
 				}
 				return err
 			})
@@ -62,20 +62,20 @@ func (a Archive) VerifyAll(ctx context.Context) (spans []Window, err error) {
 			return nil, err
 		}
 	}
-	if len(spans) == 0 {
+	if len(windows) == 0 {
 		return nil, failure.Errorf(failure.TargetUnreachable, "change archive %q has no complete base snapshot yet", a.Name)
 	}
-	return spans, nil
+	return windows, nil
 }
 
 // checkParents returns an error if a segment is missing between a base snapshot and any segment for which
 // include returns true.
-func (a Archive) checkParents(all []segment, chosen func(segment) bool) error {
+func (a Archive) checkParents(all []segment, include func(segment) bool) error {
 	rooted := map[uint64]bool{}
 	for _, s := range all {
-		rooted[s.id] = rooted[s.id] || s.full || rooted[s.parent]
-		if !rooted[s.id] && chosen(s) {
-			return failure.Errorf(failure.Corrupt, "change archive %q is missing a segment before %s", a.Name, s.file())
+		rooted[s.id] = rooted[s.id] || s.startsBase || rooted[s.parent]
+		if !rooted[s.id] && include(s) {
+			return failure.Errorf(failure.Corrupt, "change archive %q is missing a segment before %s", a.Name, s.fileName())
 		}
 	}
 	return nil

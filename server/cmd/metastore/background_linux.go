@@ -13,14 +13,14 @@ import (
 // lowerCPUPriority keeps the process from competing with members on the same machine. It limits the process
 // to one CPU and moves it to the SCHED_IDLE policy, so that it runs only when no other process in the
 // container needs the CPU.
-func background() error {
+func lowerCPUPriority() error {
 	runtime.GOMAXPROCS(1)
 	// On Linux, the scheduling policy is per thread, and a new thread inherits it from its creator. A thread
 	// that the first pass has not reached yet may create new threads, so a second pass is needed.
-	return errors.Join(idleThreads(), idleThreads())
+	return errors.Join(setThreadsIdle(), setThreadsIdle())
 }
 
-func idleThreads() error {
+func setThreadsIdle() error {
 	threads, err := os.ReadDir("/proc/self/task")
 	if err != nil {
 		return fmt.Errorf("list threads: %w", err)

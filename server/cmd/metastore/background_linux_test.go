@@ -11,7 +11,7 @@ import (
 )
 
 // All threads of a backup run at idle priority before it contacts a member.
-func TestBackupIsInTheBackground(t *testing.T) {
+func TestBackupRunsAtIdlePriority(t *testing.T) {
 	t.Setenv(inBackground, "1")
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -5,7 +5,7 @@ package main
 import "runtime"
 
 // lowerCPUPriority limits the process to one CPU, so that it competes less with members on the same machine.
-func background() error {
+func lowerCPUPriority() error {
 	runtime.GOMAXPROCS(1)
 	return nil
 }

@@ -42,14 +42,14 @@ type backupResult struct {
 
 // backupFlags holds the flags that the backup subcommands share.
 type backupFlags struct {
-	resultFile, logLevel, format string
-	location                     destination.Location
-	codec                        backup.Codec
-	members                      backup.Members
-	clusterID, scratch, once     string
+	resultFile, logLevel, format  string
+	location                      destination.Location
+	codec                         backup.Codec
+	members                       backup.Members
+	clusterID, scratch, restoreID string
 }
 
-func newBackup() *cobra.Command {
+func newBackupCommand() *cobra.Command {
 	f := &backupFlags{}
 	c := &cobra.Command{
 		Use:   "backup",
@@ -66,65 +66,65 @@ set, the IAM role of the pod's service account is used on Amazon EKS.`,
 	c.PersistentFlags().StringVar(&f.logLevel, "log-level", "info", "Log level: debug, info, warn, error, dpanic, panic or fatal.")
 	c.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		err = fmt.Errorf("%w; see %s --help for the available flags", err, cmd.CommandPath())
-		return f.finish(nil, &failure.Error{Reason: failure.InvalidArgument, Err: err})
+		return f.reportResult(nil, &failure.Error{Reason: failure.InvalidArgument, Err: err})
 	})
-	c.AddCommand(f.take(), f.follow(), f.verify(), f.restore(), f.load(), f.undo(), f.finished(), f.remove(), f.list())
+	c.AddCommand(f.takeCommand(), f.followCommand(), f.verifyCommand(), f.restoreCommand(), f.loadCommand(), f.undoCommand(), f.finishCommand(), f.deleteCommand(), f.listCommand())
 	return c
 }
 
 // The following methods register groups of shared flags.
 
-func (f *backupFlags) encodeFlags(fs *pflag.FlagSet) {
+func (f *backupFlags) registerCodecFlags(fs *pflag.FlagSet) {
 	f.codec.Compression = backup.CompressionZstd
 	fs.Var(serverflags.Enum(&f.codec.Compression, backup.CompressionZstd, backup.CompressionNone), "compression", "Compression: zstd or none.")
 	fs.StringVar(&f.codec.RecipientsFile, "age-recipients-file", "", "File with the age recipients to encrypt to, one per line.")
 }
 
-func (f *backupFlags) identityFlag(fs *pflag.FlagSet) {
+func (f *backupFlags) registerIdentityFlag(fs *pflag.FlagSet) {
 	fs.StringVar(&f.codec.IdentityFile, "age-identity-file", "", "File with the age identities that decrypt the backup.")
 }
 
-func (f *backupFlags) clusterFlag(fs *pflag.FlagSet) {
+func (f *backupFlags) registerClusterIDFlag(fs *pflag.FlagSet) {
 	fs.StringVar(&f.clusterID, "cluster-id", "", "Fail unless the cluster or backup has this cluster ID (hexadecimal).")
 }
 
-func (f *backupFlags) scratchFlag(fs *pflag.FlagSet) {
+func (f *backupFlags) registerScratchFlag(fs *pflag.FlagSet) {
 	fs.StringVar(&f.scratch, "scratch", "", "Directory for temporary files (default: the system's temporary directory).")
 }
 
 // backupAction is the body of a backup subcommand. It may return a result together with an error.
-type backupWork func(ctx context.Context, cmd *cobra.Command, args []string) (*backupResult, error)
+type backupAction func(ctx context.Context, cmd *cobra.Command, args []string) (*backupResult, error)
 
 // run returns a cobra RunE function that checks the number of arguments, runs the action until SIGINT or
 // SIGTERM, and reports its result.
-func (f *backupFlags) run(args int, work backupWork) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, given []string) error {
-		if len(given) != args {
-			err := fmt.Errorf("expected one argument, the backup name, but got %d", len(given))
-			if args == 0 {
-				err = fmt.Errorf("unexpected argument %q; this command accepts only flags", given[0])
+func (f *backupFlags) run(argCount int, action backupAction) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) != argCount {
+			err := fmt.Errorf("expected one argument, the backup name, but got %d", len(args))
+			if argCount == 0 {
+				err = fmt.Errorf("unexpected argument %q; this command accepts only flags", args[0])
 			}
 			err = fmt.Errorf("%w: %s %s", err, cmd.Parent().CommandPath(), cmd.Use)
-			return f.finish(nil, &failure.Error{Reason: failure.InvalidArgument, Err: err})
+			return f.reportResult(nil, &failure.Error{Reason: failure.InvalidArgument, Err: err})
 		}
 		if err := f.readEnvironment(); err != nil {
-			return f.finish(nil, usage(err))
+			return f.reportResult(nil, usageError(err))
 		}
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
-		return f.finish(work(ctx, cmd, given))
+		return f.reportResult(action(ctx, cmd, args))
 	}
 }
 
 // reportResult writes the result file and assigns the exit code: 2 for invalid arguments, and 1 for any other
 // error.
-func (f *backupFlags) finish(r *backupResult, err error) error {
+func (f *backupFlags) reportResult(r *backupResult, err error) error {
 	if r == nil {
 		r = &backupResult{}
 	}
 	r.OK = err == nil
 	if err != nil {
-		r.Reason, r.Message = failure.ReasonOf(err), disk.ExplainDenied(err).Error()
+		r.Reason, r.Message = failure.ReasonOf(err), disk.ExplainPermissionError(err).Error()
 	}
 	code := exit.Failure
 	if r.Reason == failure.InvalidArgument {
@@ -161,34 +161,34 @@ func (r *backupResult) encode() ([]byte, error) {
 		}
 		// Shrink proportionally and retry, because JSON escaping makes the encoded size hard to predict.
 		keep := len(r.Message) * maxResultBytes / len(b) * 9 / 10
-		r.Message = strings.ToValidUTF8(r.Message[:keep], "") + cutMark
+		r.Message = strings.ToValidUTF8(r.Message[:keep], "") + truncationSuffix
 	}
 }
 
 // truncationSuffix marks a truncated message.
-const cutMark = "..."
+const truncationSuffix = "..."
 
 // lowerPriority is a variable so that tests can disable it. At idle priority, a command would starve on a
 // machine that is busy with other tests.
-var makeWay = background
+var lowerPriority = lowerCPUPriority
 
-func (f *backupFlags) take() *cobra.Command {
+func (f *backupFlags) takeCommand() *cobra.Command {
 	var verify string
 	c := &cobra.Command{Use: "take NAME --to DESTINATION --endpoints URL,...", Short: "Take a backup of a running cluster"}
-	f.storeFlags(c.Flags(), "to", "Destination of the backup")
-	f.memberFlags(c.Flags())
-	f.encodeFlags(c.Flags())
-	f.identityFlag(c.Flags())
-	f.scratchFlag(c.Flags())
-	f.clusterFlag(c.Flags())
+	f.registerDestinationFlags(c.Flags(), "to", "Destination of the backup")
+	f.registerMemberFlags(c.Flags())
+	f.registerCodecFlags(c.Flags())
+	f.registerIdentityFlag(c.Flags())
+	f.registerScratchFlag(c.Flags())
+	f.registerClusterIDFlag(c.Flags())
 	c.Flags().Var(serverflags.Enum(&verify, backup.VerifiedChecksum, backup.VerifiedRestoreTest), "verify", "Verify the backup after uploading it: checksum, "+
 		"or restore-test to also start a temporary member from it.")
 	c.RunE = f.run(1, func(ctx context.Context, _ *cobra.Command, args []string) (*backupResult, error) {
 		logger, err := logging.NewStderr(f.logLevel)
 		if err != nil {
-			return nil, usage(err)
+			return nil, usageError(err)
 		}
-		if err := makeWay(); err != nil {
+		if err := lowerPriority(); err != nil {
 			logger.Debug("failed to lower the CPU priority", "error", err)
 		}
 		m, err := backup.Take(ctx, backup.TakeOptions{
@@ -200,21 +200,21 @@ func (f *backupFlags) take() *cobra.Command {
 	return c
 }
 
-func (f *backupFlags) verify() *cobra.Command {
+func (f *backupFlags) verifyCommand() *cobra.Command {
 	var o backup.VerifyOptions
 	c := &cobra.Command{Use: "verify NAME --from DESTINATION", Short: "Verify a backup against its manifest, or verify a change archive"}
-	f.storeFlags(c.Flags(), "from", "Location of the backup")
-	f.identityFlag(c.Flags())
-	f.scratchFlag(c.Flags())
-	f.clusterFlag(c.Flags())
+	f.registerDestinationFlags(c.Flags(), "from", "Location of the backup")
+	f.registerIdentityFlag(c.Flags())
+	f.registerScratchFlag(c.Flags())
+	f.registerClusterIDFlag(c.Flags())
 	c.Flags().BoolVar(&o.RestoreTest, "restore-test", false, "Also start a temporary member from the backup and compare its contents with the manifest.")
 	c.Flags().BoolVar(&o.EtcdSnapshot, "etcd-snapshot", false, "Treat NAME as a raw snapshot file from etcd or MetaStore.")
-	untilFlags(c.Flags(), &o.Until)
+	registerUntilFlags(c.Flags(), &o.Until)
 	c.Flags().StringVar(&o.Keyspace, "keyspace", "", "Keyspace that --until-revision refers to (default: the default keyspace).")
 	c.Flags().BoolVar(&o.OnlyKeyspace, "only-keyspace", false, "Verify the recovery point only for --keyspace, which is all that load needs.")
 	c.RunE = f.run(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
 		if o.Logger, err = logging.NewStderr(f.logLevel); err != nil {
-			return nil, usage(err)
+			return nil, usageError(err)
 		}
 		o.Name, o.From, o.Codec, o.Scratch, o.ClusterID = args[0], f.location, f.codec, f.scratch, f.clusterID
 		if o.Until == (pitr.Target{}) {
@@ -222,20 +222,20 @@ func (f *backupFlags) verify() *cobra.Command {
 				return &backupResult{Manifest: m}, err
 			}
 		}
-		done, err := backup.VerifyChanges(ctx, o)
+		done, err := backup.VerifyArchive(ctx, o)
 		if err != nil {
 			return nil, err
 		}
-		return restoredResult(cmd, done), nil
+		return reportRestore(cmd, done), nil
 	})
 	return c
 }
 
-func (f *backupFlags) remove() *cobra.Command {
+func (f *backupFlags) deleteCommand() *cobra.Command {
 	var incomplete bool
 	c := &cobra.Command{Use: "delete NAME --from DESTINATION", Short: "Delete a backup or a change archive"}
-	f.storeFlags(c.Flags(), "from", "Location of the backup")
-	f.clusterFlag(c.Flags())
+	f.registerDestinationFlags(c.Flags(), "from", "Location of the backup")
+	f.registerClusterIDFlag(c.Flags())
 	c.Flags().BoolVar(&incomplete, "incomplete", false, "Delete only the files of an incomplete backup; keep a complete backup.")
 	c.RunE = f.run(1, func(ctx context.Context, _ *cobra.Command, args []string) (*backupResult, error) {
 		if incomplete {
@@ -246,17 +246,17 @@ func (f *backupFlags) remove() *cobra.Command {
 	return c
 }
 
-func (f *backupFlags) list() *cobra.Command {
+func (f *backupFlags) listCommand() *cobra.Command {
 	c := &cobra.Command{Use: "list --from DESTINATION", Short: "List backups"}
-	f.storeFlags(c.Flags(), "from", "Location of the backups")
+	f.registerDestinationFlags(c.Flags(), "from", "Location of the backups")
 	c.Flags().StringVarP(&f.format, "write-out", "w", "simple", "Output format: simple or json.")
 	c.RunE = f.run(0, func(ctx context.Context, cmd *cobra.Command, _ []string) (*backupResult, error) {
 		if f.format != "simple" && f.format != "json" {
-			return nil, usage(fmt.Errorf("--write-out=%s is not valid: expected simple or json", f.format))
+			return nil, usageError(fmt.Errorf("--write-out=%s is not valid: expected simple or json", f.format))
 		}
 		logger, err := logging.NewStderr(f.logLevel)
 		if err != nil {
-			return nil, usage(err)
+			return nil, usageError(err)
 		}
 		all, err := backup.List(ctx, f.location, logger)
 		if err != nil {

@@ -119,7 +119,7 @@ func takeWithLostMember(t *testing.T, size int, to ...string) {
 			follower = m
 		}
 	}
-	c := newChoke(t, follower.ClientAddr, int64(size/2), false)
+	c := newStallingProxy(t, follower.ClientAddr, int64(size/2), false)
 	args := []string{"take", "b", "--endpoints", "http://" + c.address + "," + endpointsOf(lead), "--verify=restore-test", "--scratch", t.TempDir()}
 	p := startBackup(t, append(args, to...)...)
 	p.waitFor(t, c.reached)
@@ -129,7 +129,7 @@ func takeWithLostMember(t *testing.T, size int, to ...string) {
 	if code != 0 || !strings.Contains(p.out.String(), "snapshot from member failed") {
 		t.Fatalf("the backup ends with %d, %+v\n%s", code, r, p.out.String())
 	}
-	wantHolds(t, lead, r.Manifest)
+	wantMatchesManifest(t, lead, r.Manifest)
 }
 
 // A compaction happens while a member sends its snapshot. The backup either has the hash from before the
@@ -145,7 +145,7 @@ func TestSoakBackupOfCompactedMember(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newChoke(t, m.ClientAddr, 2<<20, false)
+	c := newStallingProxy(t, m.ClientAddr, 2<<20, false)
 	p := startBackup(t, "take", "b", "--to", t.TempDir(), "--endpoints", "http://"+c.address, "--scratch", t.TempDir(), "--verify=restore-test")
 	p.waitFor(t, c.reached)
 	if _, err := direct.Compact(member.Within(t, 5*time.Second), 4); err != nil {
@@ -157,7 +157,7 @@ func TestSoakBackupOfCompactedMember(t *testing.T) {
 		t.Fatalf("the backup ends with %d, %+v\n%s", code, r, p.out.String())
 	}
 	if again := strings.Contains(p.out.String(), "retaking the snapshot"); again {
-		wantHolds(t, m, r.Manifest)
+		wantMatchesManifest(t, m, r.Manifest)
 	} else if r.Manifest.CompactRevision != 0 || r.Manifest.Hash != before.Hash {
 		t.Errorf("the manifest is %+v, the hash was %d", r.Manifest, before.Hash)
 	}
@@ -170,7 +170,7 @@ func TestBackupStops(t *testing.T) {
 	m.Start()
 	m.WaitServing()
 	fillRandom(t, member.Connect(t, m), 8<<20)
-	c := newChoke(t, m.ClientAddr, 2<<20, false)
+	c := newStallingProxy(t, m.ClientAddr, 2<<20, false)
 	dest, scratch := t.TempDir(), t.TempDir()
 	p := startBackup(t, "take", "b", "--to", dest, "--endpoints", "http://"+c.address, "--scratch", scratch)
 	p.waitFor(t, c.reached)
@@ -224,11 +224,11 @@ func TestSoakBackupRestoreKilled(t *testing.T) {
 	}
 	m.Start()
 	m.WaitServing()
-	wantHolds(t, m, taken)
+	wantMatchesManifest(t, m, taken)
 }
 
 // A backup works against members that require TLS and authentication. A wrong password is reported as such.
-func TestBackupOfGuardedMembers(t *testing.T) {
+func TestBackupWithTLSAndAuth(t *testing.T) {
 	dir := member.Certificates(t, "server")
 	m := member.New(t, "m0", config.EngineMemory)
 	m.StartArgs(append(m.Args(), "--bcrypt-cost=4", "--cert-file="+filepath.Join(dir, "server.pem"), "--key-file="+filepath.Join(dir, "server.key"),
@@ -299,18 +299,18 @@ func TestBackupAndEtcd(t *testing.T) {
 	if ofEtcd.Version != "" || ofEtcd.Hash == 0 || ofEtcd.Revision != want.Header.Revision {
 		t.Errorf("the backup of etcd is %+v", ofEtcd)
 	}
-	wantBareRefusals(t, file)
+	wantBadSnapshotsRejected(t, file)
 }
 
 // wantBadSnapshotsRejected checks that corrupt raw snapshot files are rejected like corrupt backups.
-func wantBareRefusals(t *testing.T, file string) {
+func wantBadSnapshotsRejected(t *testing.T, file string) {
 	t.Helper()
 	content, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	for name, b := range map[string][]byte{"cut": content[:len(content)-4096], "text": []byte("no database"), "flipped": flip(content)} {
+	for name, b := range map[string][]byte{"cut": content[:len(content)-4096], "text": []byte("no database"), "flipped": flipBit(content)} {
 		if err := os.WriteFile(filepath.Join(dir, name), b, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -328,7 +328,7 @@ func wantBareRefusals(t *testing.T, file string) {
 }
 
 // flipBit flips one bit in the middle of b.
-func flip(b []byte) []byte {
+func flipBit(b []byte) []byte {
 	b = bytes.Clone(b)
 	b[len(b)/2] ^= 1
 	return b
@@ -359,7 +359,7 @@ func TestBackupFlags(t *testing.T) {
 		wantRefused(t, failure.InvalidArgument, c.text, c.args...)
 	}
 	long := &backupResult{Message: strings.Repeat("\"", 3*maxResultBytes)}
-	if b, err := long.encode(); err != nil || len(b) > maxResultBytes || !strings.Contains(long.Message, cutMark) {
+	if b, err := long.encode(); err != nil || len(b) > maxResultBytes || !strings.Contains(long.Message, truncationSuffix) {
 		t.Errorf("a long message becomes %d bytes: %v", len(b), err)
 	}
 	out, errs, code := command(t, "backup", "list", "--from", t.TempDir())

@@ -26,7 +26,7 @@ import (
 const keyspaceFlag, keyspaceDomain = "--keyspace-domain=stores.test", "stores.test"
 
 // keyspaceClient returns a client that connects to one member under a keyspace's host name.
-func inKeyspace(t *testing.T, name string, m *member.Member) *clientv3.Client {
+func keyspaceClient(t *testing.T, name string, m *member.Member) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{"http://" + name + "." + keyspaceDomain}, Logger: zap.NewNop(),
@@ -42,7 +42,7 @@ func inKeyspace(t *testing.T, name string, m *member.Member) *clientv3.Client {
 }
 
 // mustKeyspace runs a metastore keyspace subcommand that must succeed.
-func onKeyspaces(t *testing.T, m *member.Member, args ...string) string {
+func mustKeyspace(t *testing.T, m *member.Member, args ...string) string {
 	t.Helper()
 	out, errs, code := subcommands{t, []string{"keyspace", "--endpoints=" + m.ClientURL()}}.run(args...)
 	if code != 0 {
@@ -52,9 +52,9 @@ func onKeyspaces(t *testing.T, m *member.Member, args ...string) string {
 }
 
 // summarizeKeyspace summarizes the contents of a keyspace on a member.
-func held(t *testing.T, name string, m *member.Member) string {
+func summarizeKeyspace(t *testing.T, name string, m *member.Member) string {
 	t.Helper()
-	c := inKeyspace(t, name, m)
+	c := keyspaceClient(t, name, m)
 	r, err := c.Get(member.Within(t, member.Patience), "\x00", clientv3.WithFromKey())
 	if err != nil {
 		t.Fatal(err)
@@ -75,9 +75,9 @@ func TestSoakBackupRestoresKeyspaces(t *testing.T) {
 		fillHistory(t, member.Connect(t, m), 50)
 		want := map[string]string{}
 		for i, name := range []string{"tenant-a", "tenant-b"} {
-			onKeyspaces(t, m, "create", name, fmt.Sprintf("--watchers=%d", 100+i))
-			fillHistory(t, inKeyspace(t, name, m), 100*(i+1))
-			want[name] = held(t, name, m)
+			mustKeyspace(t, m, "create", name, fmt.Sprintf("--watchers=%d", 100+i))
+			fillHistory(t, keyspaceClient(t, name, m), 100*(i+1))
+			want[name] = summarizeKeyspace(t, name, m)
 		}
 		dest := t.TempDir()
 		taken := mustBackup(t, "take", "all", "--to", dest, "--endpoints", m.ClientURL(), "--verify=restore-test").Manifest
@@ -91,17 +91,17 @@ func TestSoakBackupRestoresKeyspaces(t *testing.T) {
 		}
 		for _, r := range restored {
 			r.WaitServing()
-			wantHolds(t, r, taken)
+			wantMatchesManifest(t, r, taken)
 			for name, was := range want {
-				if now := held(t, name, r); now != was {
+				if now := summarizeKeyspace(t, name, r); now != was {
 					t.Errorf("%s: the keyspace %s has %s, it had %s", r.Name, name, now, was)
 				}
 			}
 		}
-		if out := onKeyspaces(t, restored[0], "get", "tenant-b"); !strings.Contains(out, "limit 101") {
+		if out := mustKeyspace(t, restored[0], "get", "tenant-b"); !strings.Contains(out, "limit 101") {
 			t.Errorf("the settings of tenant-b are\n%s", out)
 		}
-		wantKeyspacesGoOn(t, restored)
+		wantKeyspacesWritable(t, restored)
 		archives, err := filepath.Glob(filepath.Join(dest, "all", "keyspaces.tar*"))
 		if err != nil || len(archives) != 1 {
 			t.Fatalf("the archives are %v: %v", archives, err)
@@ -110,7 +110,7 @@ func TestSoakBackupRestoresKeyspaces(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(archives[0], flip(b), 0o600); err != nil {
+		if err := os.WriteFile(archives[0], flipBit(b), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		wantRefused(t, failure.Corrupt, "keyspaces.tar", "verify", "all", "--from", dest)
@@ -120,11 +120,11 @@ func TestSoakBackupRestoresKeyspaces(t *testing.T) {
 
 // wantKeyspacesWritable checks that restored keyspaces accept writes, that new keyspaces can be created, and
 // that all members have both after a restart.
-func wantKeyspacesGoOn(t *testing.T, members []*member.Member) {
+func wantKeyspacesWritable(t *testing.T, members []*member.Member) {
 	t.Helper()
-	onKeyspaces(t, members[0], "create", "new")
+	mustKeyspace(t, members[0], "create", "new")
 	for _, name := range []string{"tenant-a", "new"} {
-		if _, err := inKeyspace(t, name, members[1]).Put(member.Within(t, member.Patience), "later", name); err != nil {
+		if _, err := keyspaceClient(t, name, members[1]).Put(member.Within(t, member.Patience), "later", name); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -132,7 +132,7 @@ func wantKeyspacesGoOn(t *testing.T, members []*member.Member) {
 	members[2].Start()
 	members[2].WaitServing()
 	for _, name := range []string{"tenant-a", "new"} {
-		r, err := inKeyspace(t, name, members[2]).Get(member.Within(t, 10*time.Second), "later")
+		r, err := keyspaceClient(t, name, members[2]).Get(member.Within(t, 10*time.Second), "later")
 		if err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != name {
 			t.Errorf("after a restart the keyspace %s has %v: %v", name, r, err)
 		}
@@ -144,8 +144,8 @@ func wantKeyspacesGoOn(t *testing.T, members []*member.Member) {
 func TestSoakBackupWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	members := member.StartCluster(t, member.Engines()[0], 2, keyspaceFlag)
-	onKeyspaces(t, members[0], "create", "tenant")
-	onKeyspaces(t, members[1], "get", "tenant")
+	mustKeyspace(t, members[0], "create", "tenant")
+	mustKeyspace(t, members[1], "get", "tenant")
 	members[0].Kill()
 	if m := mustBackup(t, "take", "last", "--to", t.TempDir(), "--endpoints", members[1].ClientURL()).Manifest; m.Keyspaces.Count != 1 {
 		t.Errorf("the manifest is %+v", m)
@@ -181,7 +181,7 @@ func TestSoakLargeCABundlesAreListedAndBackedUp(t *testing.T) {
 	mustBackup(t, restoreArgs(restored, "all", dest)...)
 	restored.Start()
 	restored.WaitServing()
-	if got := strings.Count(onKeyspaces(t, restored, "list", "--json"), base64.StdEncoding.EncodeToString(settings.ClientCa)); got != count {
+	if got := strings.Count(mustKeyspace(t, restored, "list", "--json"), base64.StdEncoding.EncodeToString(settings.ClientCa)); got != count {
 		t.Errorf("%d of %d restored keyspaces have their bundle", got, count)
 	}
 }

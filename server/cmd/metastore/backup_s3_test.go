@@ -36,7 +36,7 @@ func ageKey(t *testing.T) (recipients, identity string) {
 }
 
 // startSingleMember starts a single-member cluster.
-func startAlone(t *testing.T) *member.Member {
+func startSingleMember(t *testing.T) *member.Member {
 	t.Helper()
 	m := member.New(t, "m0", config.EngineMemory)
 	m.Start()
@@ -49,9 +49,9 @@ func startAlone(t *testing.T) *member.Member {
 func TestBackupToS3(t *testing.T) {
 	s := startS3(t)
 	s.use()
-	m := startAlone(t)
+	m := startSingleMember(t)
 	fillHistory(t, member.Connect(t, m), 300)
-	onKeyspaces(t, m, "create", "tenant")
+	mustKeyspace(t, m, "create", "tenant")
 	recipients, identity := ageKey(t)
 	const dest = "s3://backups/some/prefix"
 	with := func(args ...string) []string { return append(args, s.args(s.address)...) }
@@ -73,14 +73,14 @@ func TestBackupToS3(t *testing.T) {
 	mustBackup(t, append(restoreArgs(r, "ns/c/b1", dest, s.args(s.address)...), "--age-identity-file", identity)...)
 	r.Start()
 	r.WaitServing()
-	wantHolds(t, r, taken)
+	wantMatchesManifest(t, r, taken)
 	mustBackup(t, with("delete", "ns/c/b1", "--from", dest)...)
 	mustBackup(t, with("delete", "ns/c/b1", "--from", dest)...)
 	s.wantEmpty()
 }
 
 // A misconfigured object store or bucket is reported with its reason before any member is contacted.
-func TestBackupS3Refusals(t *testing.T) {
+func TestBackupS3Errors(t *testing.T) {
 	s := startS3(t)
 	s.use()
 	take := func(dest string, more ...string) []string {
@@ -106,12 +106,12 @@ const partsOfUpload = 40 << 20
 func TestBackupS3Interrupted(t *testing.T) {
 	s := startS3(t)
 	s.use()
-	m := startAlone(t)
+	m := startSingleMember(t)
 	fillRandom(t, member.Connect(t, m), partsOfUpload)
 	take := func(address, name string) []string {
 		return append([]string{"take", name, "--to", "s3://backups", "--endpoints", endpointsOf(m), "--compression=none"}, s.args(address)...)
 	}
-	c := newChoke(t, s.address, 10<<20, true)
+	c := newStallingProxy(t, s.address, 10<<20, true)
 	scratch := t.TempDir()
 	p := startBackup(t, append(take(c.address, "stopped"), "--scratch", scratch)...)
 	p.waitFor(t, c.reached)
@@ -127,7 +127,7 @@ func TestBackupS3Interrupted(t *testing.T) {
 	if whole.StoredBytes != whole.SnapshotBytes || whole.StoredBytes < partsOfUpload {
 		t.Errorf("the manifest is %+v", whole)
 	}
-	c = newChoke(t, s.address, 10<<20, true)
+	c = newStallingProxy(t, s.address, 10<<20, true)
 	t.Setenv(shortRetries, "1")
 	p = startBackup(t, take(c.address, "lost")...)
 	p.waitFor(t, c.reached)

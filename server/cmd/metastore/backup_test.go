@@ -104,7 +104,7 @@ func fillHistory(t *testing.T, c *clientv3.Client, keys int) {
 }
 
 // wantMatchesManifest compares a member's contents with a manifest.
-func wantHolds(t *testing.T, m *member.Member, want *backup.Manifest) {
+func wantMatchesManifest(t *testing.T, m *member.Member, want *backup.Manifest) {
 	t.Helper()
 	c := member.Connect(t, m)
 	h, err := c.HashKV(member.Within(t, 5*time.Second), m.ClientAddr, want.Revision)
@@ -138,7 +138,7 @@ func TestBackupRestoresCluster(t *testing.T) {
 		if m.MemberID == fmt.Sprintf("%x", lead.Header.MemberId) {
 			t.Errorf("the backup was taken from the leader, %s", m.MemberID)
 		}
-		wantHolds(t, members[0], m)
+		wantMatchesManifest(t, members[0], m)
 		if names, err := os.ReadDir(scratch); err != nil || len(names) > 0 {
 			t.Errorf("the scratch folder keeps %v: %v", names, err)
 		}
@@ -155,7 +155,7 @@ func TestBackupRestoresCluster(t *testing.T) {
 		}
 		for _, r := range restored {
 			r.WaitServing()
-			wantHolds(t, r, m)
+			wantMatchesManifest(t, r, m)
 		}
 	})
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-func (f *backupFlags) storeFlags(fs *pflag.FlagSet, flag, what string) {
-	fs.StringVar(&f.location.URL, flag, "", what+": a directory or s3://BUCKET/PREFIX.")
+func (f *backupFlags) registerDestinationFlags(fs *pflag.FlagSet, flag, description string) {
+	fs.StringVar(&f.location.URL, flag, "", description+": a directory or s3://BUCKET/PREFIX.")
 	fs.StringVar(&f.location.S3.Endpoint, "s3-endpoint", "", "URL of the S3-compatible object store (default $AWS_ENDPOINT_URL_S3, $AWS_ENDPOINT_URL, or Amazon S3).")
 	fs.StringVar(&f.location.S3.Region, "s3-region", "", "Region of the bucket (default: taken from the endpoint, from "+
 		"$AWS_REGION or $AWS_DEFAULT_REGION if the bucket accepts it, or detected).")
@@ -21,7 +21,7 @@ func (f *backupFlags) storeFlags(fs *pflag.FlagSet, flag, what string) {
 	fs.StringVar(&f.location.S3.SSEKMSKeyID, "s3-sse-kms-key-id", "", "KMS key for --s3-sse=aws:kms (default: the object store's key).")
 }
 
-func (f *backupFlags) memberFlags(fs *pflag.FlagSet) {
+func (f *backupFlags) registerMemberFlags(fs *pflag.FlagSet) {
 	fs.StringSliceVar(&f.members.Endpoints, "endpoints", nil, "Comma-separated list of the client URLs of all members.")
 	fs.StringVar(&f.members.TLS.TrustedCAFile, "cacert", "", "Path to the CA bundle that verifies the members' certificates.")
 	fs.StringVar(&f.members.TLS.CertFile, "cert", "", "Path to the client certificate to present to the members.")

@@ -90,5 +90,5 @@ func TestBackupProxyInPod(t *testing.T) {
 			t.Errorf("with %s, no listing went through the proxy", role[0])
 		}
 	}
-	run(nil, "take", "b", "--to", t.TempDir(), "--endpoints", proxiable(endpointsOf(startAlone(t))))
+	run(nil, "take", "b", "--to", t.TempDir(), "--endpoints", proxiable(endpointsOf(startSingleMember(t))))
 }

@@ -18,8 +18,8 @@ import (
 	"metastore.io/metastore/server/cmd/metastore/logging"
 )
 
-func (f *backupFlags) follow() *cobra.Command {
-	var o backup.FollowOptions
+func (f *backupFlags) followCommand() *cobra.Command {
+	var o backup.ArchiverOptions
 	var listen string
 	c := &cobra.Command{
 		Use:   "follow NAME --to DESTINATION --endpoints URL,...",
@@ -30,30 +30,30 @@ where it left off when it is restarted. It also takes periodic base snapshots, a
 deletes data that has left the recovery window.`,
 	}
 	fs := c.Flags()
-	f.storeFlags(fs, "to", "Destination of the change archive")
-	f.memberFlags(fs)
-	f.encodeFlags(fs)
-	fs.DurationVar(&o.Every, "every", 10*time.Second, "Interval between uploads of new changes, from 1s to 20s.")
-	fs.DurationVar(&o.Keep, "keep", 48*time.Hour, "Length of the recovery window: how much archived time is retained.")
-	fs.DurationVar(&o.FullEvery, "full-every", 24*time.Hour, "Interval between base snapshots.")
+	f.registerDestinationFlags(fs, "to", "Destination of the change archive")
+	f.registerMemberFlags(fs)
+	f.registerCodecFlags(fs)
+	fs.DurationVar(&o.FlushInterval, "every", 10*time.Second, "Interval between uploads of new changes, from 1s to 20s.")
+	fs.DurationVar(&o.Retention, "keep", 48*time.Hour, "Length of the recovery window: how much archived time is retained.")
+	fs.DurationVar(&o.BaseInterval, "full-every", 24*time.Hour, "Interval between base snapshots.")
 	fs.StringVar(&listen, "listen", "", "Address on which to serve /status, /metrics and /livez, such as 127.0.0.1:2381.")
 	c.RunE = f.run(1, func(ctx context.Context, _ *cobra.Command, args []string) (_ *backupResult, err error) {
 		if o.Logger, err = logging.NewStderr(f.logLevel); err != nil {
-			return nil, usage(err)
+			return nil, usageError(err)
 		}
 		o.Name, o.To, o.Members, o.Codec = args[0], f.location, f.members, f.codec
-		follower, err := backup.NewArchiver(o)
+		archiver, err := backup.NewArchiver(o)
 		if err != nil {
 			return nil, err
 		}
 		if listen != "" {
-			stop, err := serveStatus(ctx, listen, follower.Handler())
+			stop, err := serveStatus(ctx, listen, archiver.Handler())
 			if err != nil {
-				return nil, usage(fmt.Errorf("--listen=%s: %w", listen, err))
+				return nil, usageError(fmt.Errorf("--listen=%s: %w", listen, err))
 			}
 			defer stop()
 		}
-		return nil, follower.Run(ctx)
+		return nil, archiver.Run(ctx)
 	})
 	return c
 }
@@ -76,7 +76,7 @@ func serveStatus(ctx context.Context, address string, h http.Handler) (stop func
 }
 
 // registerUntilFlags registers the flags that select a recovery point.
-func untilFlags(fs *pflag.FlagSet, u *pitr.Target) {
+func registerUntilFlags(fs *pflag.FlagSet, u *pitr.Target) {
 	fs.Var(untilValue{u}, "until", "Treat NAME as a change archive, and use the last recovery point at or before this time (with "+
 		"a time zone), or latest.")
 	fs.Int64Var(&u.Revision, "until-revision", 0, "Treat NAME as a change archive, and use the last recovery point at which "+
@@ -110,12 +110,12 @@ func (v untilValue) Set(text string) (err error) {
 
 // reportRestore prints the recovery point or the recovery windows, if there are any, and returns the content
 // of the result file.
-func restoredResult(cmd *cobra.Command, done *backup.Restored) *backupResult {
-	if done.Until != nil {
-		fmt.Fprintln(cmd.OutOrStdout(), "recovery point:", done.Until)
+func reportRestore(cmd *cobra.Command, done *backup.Result) *backupResult {
+	if done.Point != nil {
+		fmt.Fprintln(cmd.OutOrStdout(), "recovery point:", done.Point)
 	}
-	for _, span := range done.Spans {
-		fmt.Fprintln(cmd.OutOrStdout(), "recovery window:", span)
+	for _, window := range done.Windows {
+		fmt.Fprintln(cmd.OutOrStdout(), "recovery window:", window)
 	}
-	return &backupResult{Manifest: done.Manifest, Revision: done.Revision, Until: done.Until}
+	return &backupResult{Manifest: done.Manifest, Revision: done.Revision, Until: done.Point}
 }

@@ -17,7 +17,7 @@ import (
 
 // awaitArchived waits until the archiver at the address has uploaded a recovery point later than now, and
 // returns its status.
-func awaitStored(t *testing.T, address string) (s pitr.ArchiverStatus) {
+func awaitArchived(t *testing.T, address string) (s pitr.ArchiverStatus) {
 	t.Helper()
 	// A point's time is when its response arrived. Only the second point from now is certain to have been
 	// requested after now.
@@ -46,9 +46,9 @@ func awaitStored(t *testing.T, address string) (s pitr.ArchiverStatus) {
 
 // archiveAndRestore archives a member's changes, and restores to a time and to a revision. destFlags holds
 // the destination's flags.
-func followAndGoBack(t *testing.T, dest string, place ...string) {
+func archiveAndRestore(t *testing.T, dest string, destFlags ...string) {
 	t.Helper()
-	m := startAlone(t)
+	m := startSingleMember(t)
 	c := member.Connect(t, m)
 	put := func(value string) int64 {
 		r, err := c.Put(member.Within(t, member.Patience), "k", value)
@@ -62,25 +62,25 @@ func followAndGoBack(t *testing.T, dest string, place ...string) {
 	put("first")
 	p := startBackup(t, append([]string{
 		"follow", "c", "--to", dest, "--endpoints", endpointsOf(m), "--every=1s", "--listen", status, "--age-recipients-file", recipients,
-	}, place...)...)
-	first := awaitStored(t, status)
+	}, destFlags...)...)
+	first := awaitArchived(t, status)
 	second := put("second")
 	put("third")
-	awaitStored(t, status)
+	awaitArchived(t, status)
 	p.terminate(t)
 	if r, code := p.result(t); code != 0 {
 		t.Fatalf("the follower ends with %d, %+v", code, r)
 	}
 
-	place = append(place, "--age-identity-file", identity)
-	mustBackup(t, append([]string{"verify", "c", "--from", dest}, place...)...)
+	destFlags = append(destFlags, "--age-identity-file", identity)
+	mustBackup(t, append([]string{"verify", "c", "--from", dest}, destFlags...)...)
 	for until, want := range map[string]string{
 		"--until=" + first.Until.In(time.FixedZone("", -5*3600)).Format(time.RFC3339Nano): "first",
 		"--until-revision=" + strconv.FormatInt(second, 10):                               "second",
 		"--until=latest": "third",
 	} {
 		r := member.NewCluster(t, config.EngineMemory, 1)[0]
-		if done := mustBackup(t, append(restoreArgs(r, "c", dest, place...), until)...); done.Until == nil {
+		if done := mustBackup(t, append(restoreArgs(r, "c", dest, destFlags...), until)...); done.Until == nil {
 			t.Errorf("%s: the result does not say which moment it was: %+v", until, done)
 		}
 		r.Start()
@@ -88,23 +88,23 @@ func followAndGoBack(t *testing.T, dest string, place ...string) {
 		wantValue(t, member.Connect(t, r), want)
 		r.Kill()
 	}
-	restore := restoreArgs(member.New(t, "other", config.EngineMemory), "c", dest, place...)
+	restore := restoreArgs(member.New(t, "other", config.EngineMemory), "c", dest, destFlags...)
 	wantRefused(t, failure.TargetUnreachable, "nearest", append(restore, "--until=2001-02-03T04:05Z")...)
 	wantRefused(t, failure.InvalidArgument, "specify --until", restore...)
 }
 
-func TestBackupFollowsAndGoesBack(t *testing.T) {
+func TestBackupFollowAndRestore(t *testing.T) {
 	t.Parallel()
-	followAndGoBack(t, t.TempDir())
+	archiveAndRestore(t, t.TempDir())
 }
 
 func TestBackupFollowsToS3(t *testing.T) {
 	s := startS3(t)
 	s.use()
-	followAndGoBack(t, "s3://backups/some/prefix", s.args(s.address)...)
+	archiveAndRestore(t, "s3://backups/some/prefix", s.args(s.address)...)
 }
 
-func TestTimeOfAMomentNeedsItsZone(t *testing.T) {
+func TestUntilRequiresTimeZone(t *testing.T) {
 	t.Parallel()
 	want := time.Date(2026, 1, 2, 13, 3, 0, 0, time.UTC)
 	for text, ok := range map[string]bool{

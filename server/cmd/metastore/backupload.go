@@ -9,7 +9,7 @@ import (
 	"metastore.io/metastore/server/cmd/metastore/logging"
 )
 
-func (f *backupFlags) load() *cobra.Command {
+func (f *backupFlags) loadCommand() *cobra.Command {
 	var o backup.LoadOptions
 	c := &cobra.Command{
 		Use:   "load NAME --from DESTINATION --endpoints URL,...",
@@ -18,19 +18,19 @@ func (f *backupFlags) load() *cobra.Command {
 address of the keyspace, such as https://tenant-a.stores.example.org:2379. The whole
 backup is verified first, and the keyspace is unchanged until the new contents are complete.`,
 	}
-	f.storeFlags(c.Flags(), "from", "Location of the backup")
-	f.identityFlag(c.Flags())
-	f.memberFlags(c.Flags())
-	f.scratchFlag(c.Flags())
-	f.clusterFlag(c.Flags())
+	f.registerDestinationFlags(c.Flags(), "from", "Location of the backup")
+	f.registerIdentityFlag(c.Flags())
+	f.registerMemberFlags(c.Flags())
+	f.registerScratchFlag(c.Flags())
+	f.registerClusterIDFlag(c.Flags())
 	c.Flags().StringVar(&o.Keyspace, "keyspace", "", "Keyspace to read from a backup that has several (default: the first DNS label of the endpoint).")
 	c.Flags().BoolVar(&o.EtcdSnapshot, "etcd-snapshot", false, "Treat NAME as a raw snapshot file from etcd or MetaStore.")
-	untilFlags(c.Flags(), &o.Until)
+	registerUntilFlags(c.Flags(), &o.Until)
 	c.RunE = f.run(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
 		if o.Logger, err = logging.NewStderr(f.logLevel); err != nil {
-			return nil, usage(err)
+			return nil, usageError(err)
 		}
-		if err := makeWay(); err != nil {
+		if err := lowerPriority(); err != nil {
 			o.Logger.Debug("failed to lower the CPU priority", "error", err)
 		}
 		o.Name, o.From, o.Codec, o.Members, o.Scratch, o.ClusterID = args[0], f.location, f.codec, f.members, f.scratch, f.clusterID
@@ -38,7 +38,7 @@ backup is verified first, and the keyspace is unchanged until the new contents a
 		if err != nil {
 			return nil, err
 		}
-		return restoredResult(cmd, done), nil
+		return reportRestore(cmd, done), nil
 	})
 	return c
 }

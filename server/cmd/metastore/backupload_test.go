@@ -93,7 +93,7 @@ func TestBackupIsLoadedIntoAKeyspace(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(file, flip(b), 0o600); err != nil {
+		if err := os.WriteFile(file, flipBit(b), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if file == snapshot {
@@ -118,7 +118,7 @@ func TestLoadWaitsForASlowMember(t *testing.T) {
 	m, own, _ := startWithAddress(t, config.EngineMemory)
 	dest := t.TempDir()
 	mustBackup(t, "take", "own", "--to", dest, "--endpoints", own)
-	slow := newChoke(t, m.ClientAddr, 0, false)
+	slow := newStallingProxy(t, m.ClientAddr, 0, false)
 	p := startBackup(t, "load", "own", "--from", dest, "--endpoints", "http://"+slow.address)
 	member.Eventually(t, member.Patience, func() error {
 		if out := p.out.String(); !strings.Contains(out, "retrying with a longer timeout") {

@@ -15,19 +15,19 @@ import (
 )
 
 const (
-	maxLevelFlag     = "max-feature-level"
-	maxLevelVariable = "METASTORE_MAX_FEATURE_LEVEL"
+	maxLevelFlag   = "max-feature-level"
+	maxLevelEnvVar = "METASTORE_MAX_FEATURE_LEVEL"
 )
 
-func (f *backupFlags) restore() *cobra.Command {
+func (f *backupFlags) restoreCommand() *cobra.Command {
 	o := backup.RestoreOptions{Member: config.Default()}
 	m := &o.Member
 	var peerURLs string
 	var markCompacted bool
 	c := &cobra.Command{Use: "restore NAME --from DESTINATION --data-dir DIR", Short: "Create a member's data directory from a backup"}
-	f.storeFlags(c.Flags(), "from", "Location of the backup")
-	f.identityFlag(c.Flags())
-	f.clusterFlag(c.Flags())
+	f.registerDestinationFlags(c.Flags(), "from", "Location of the backup")
+	f.registerIdentityFlag(c.Flags())
+	f.registerClusterIDFlag(c.Flags())
 	fs := c.Flags()
 	fs.StringVar(&m.DataDir, "data-dir", "", "Data directory to create. Its parent directory needs free space for twice the size of the data.")
 	fs.StringVar(&m.Name, "name", m.Name, "Human-readable name for this member.")
@@ -42,43 +42,43 @@ func (f *backupFlags) restore() *cobra.Command {
 		"kept for undo, and repeating the restore with the same arguments is safe.")
 	fs.BoolVar(&o.EtcdSnapshot, "etcd-snapshot", false, "Treat NAME as a raw snapshot file from etcd or MetaStore.")
 	fs.Uint32Var((*uint32)(&o.MaxLevel), maxLevelFlag, 0, "Maximum feature level of the new cluster, so that it can be rolled "+
-		"back to an older version. Can also be set with "+maxLevelVariable+".")
-	untilFlags(fs, &o.Until)
+		"back to an older version. Can also be set with "+maxLevelEnvVar+".")
+	registerUntilFlags(fs, &o.Until)
 	fs.StringVar(&o.Keyspace, "keyspace", "", "Keyspace that --until-revision refers to (default: the default keyspace).")
 	c.RunE = f.run(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
 		if markCompacted != (o.BumpRevision > 0) {
-			return nil, usage(errors.New("--mark-compacted and a --bump-revision greater than 0 must be specified together"))
+			return nil, usageError(errors.New("--mark-compacted and a --bump-revision greater than 0 must be specified together"))
 		}
 		// The operator sets the environment variable, because older versions would reject the flag.
-		if v := os.Getenv(maxLevelVariable); v != "" && !fs.Changed(maxLevelFlag) {
+		if v := os.Getenv(maxLevelEnvVar); v != "" && !fs.Changed(maxLevelFlag) {
 			if err := fs.Set(maxLevelFlag, v); err != nil {
-				return nil, usage(fmt.Errorf("%s: %w", maxLevelVariable, err))
+				return nil, usageError(fmt.Errorf("%s: %w", maxLevelEnvVar, err))
 			}
 		}
 		if m.AdvertisePeerURLs, err = config.ParseURLs("initial-advertise-peer-urls", peerURLs); err != nil {
-			return nil, usage(err)
+			return nil, usageError(err)
 		}
 		if m.Logger, err = logging.NewStderr(f.logLevel); err != nil {
-			return nil, usage(err)
+			return nil, usageError(err)
 		}
 		serverflags.WarnIfMemoryFallback(m.Logger, fs)
-		m.AsEtcd = !fs.Changed(serverflags.EngineFlag)
+		m.EtcdSettingsOnly = !fs.Changed(serverflags.EngineFlag)
 		o.Name, o.From, o.Codec, o.ClusterID, o.Logger = args[0], f.location, f.codec, f.clusterID, m.Logger
 		done, err := backup.Restore(ctx, o)
 		if err != nil {
 			return nil, err
 		}
-		return restoredResult(cmd, done), nil
+		return reportRestore(cmd, done), nil
 	})
 	return c
 }
 
-func (f *backupFlags) onceCommand(c *cobra.Command, work func(dir, once string) (message string, err error)) *cobra.Command {
+func (f *backupFlags) restoreIDCommand(c *cobra.Command, work func(dir, once string) (message string, err error)) *cobra.Command {
 	var dir string
 	c.Flags().StringVar(&dir, "data-dir", "", "Data directory that was restored.")
-	c.Flags().StringVar(&f.once, "once", "", "ID of the restore, as passed to restore --once.")
+	c.Flags().StringVar(&f.restoreID, "once", "", "ID of the restore, as passed to restore --once.")
 	c.RunE = f.run(0, func(_ context.Context, cmd *cobra.Command, _ []string) (*backupResult, error) {
-		message, err := work(dir, f.once)
+		message, err := work(dir, f.restoreID)
 		if message != "" {
 			fmt.Fprintln(cmd.OutOrStdout(), message)
 		}
@@ -87,11 +87,11 @@ func (f *backupFlags) onceCommand(c *cobra.Command, work func(dir, once string) 
 	return c
 }
 
-func (f *backupFlags) undo() *cobra.Command {
-	return f.onceCommand(&cobra.Command{Use: "undo --data-dir DIR --once ID", Short: "Undo a restore by moving the previous data directory back"}, backup.Undo)
+func (f *backupFlags) undoCommand() *cobra.Command {
+	return f.restoreIDCommand(&cobra.Command{Use: "undo --data-dir DIR --once ID", Short: "Undo a restore by moving the previous data directory back"}, backup.Undo)
 }
 
-func (f *backupFlags) finished() *cobra.Command {
-	return f.onceCommand(&cobra.Command{Use: "finish --data-dir DIR --once ID", Short: "Delete the data directory that a restore replaced, or that undo kept"},
+func (f *backupFlags) finishCommand() *cobra.Command {
+	return f.restoreIDCommand(&cobra.Command{Use: "finish --data-dir DIR --once ID", Short: "Delete the data directory that a restore replaced, or that undo kept"},
 		backup.Finish)
 }

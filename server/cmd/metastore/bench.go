@@ -16,7 +16,7 @@ import (
 )
 
 // newBenchCommand returns the bench command, which has one subcommand per scenario.
-func newBench() *cobra.Command {
+func newBenchCommand() *cobra.Command {
 	group := &cobra.Command{
 		Use:   "bench SCENARIO",
 		Short: "Benchmark a server that implements the etcd v3 API",
@@ -26,19 +26,19 @@ Every response is checked, and an incorrect response fails the run just like an
 error. Only keys under the prefix are written and deleted.`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return usage(errors.New("bench requires a scenario; see metastore bench --help for the list"))
+				return usageError(errors.New("bench requires a scenario; see metastore bench --help for the list"))
 			}
-			return usage(fmt.Errorf("unknown scenario %q; see metastore bench --help for the list", args[0]))
+			return usageError(fmt.Errorf("unknown scenario %q; see metastore bench --help for the list", args[0]))
 		},
 		RunE: func(*cobra.Command, []string) error { return nil }, // cobra validates Args only for runnable commands
 	}
 	for _, s := range bench.Scenarios() {
-		group.AddCommand(newScenario(s))
+		group.AddCommand(newScenarioCommand(s))
 	}
 	return group
 }
 
-func newScenario(s bench.Scenario) *cobra.Command {
+func newScenarioCommand(s bench.Scenario) *cobra.Command {
 	var c bench.Config
 	var jsonFile, svgFile string
 	var quiet bool
@@ -46,13 +46,13 @@ func newScenario(s bench.Scenario) *cobra.Command {
 		Use: s.Name, Short: s.Short,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return usage(fmt.Errorf("bench %s accepts only flags, but got the argument %q", s.Name, args[0]))
+				return usageError(fmt.Errorf("bench %s accepts only flags, but got the argument %q", s.Name, args[0]))
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := c.Validate(); err != nil {
-				return usage(err)
+				return usageError(err)
 			}
 			if !quiet {
 				c.Progress = cmd.ErrOrStderr()
@@ -64,11 +64,11 @@ func newScenario(s bench.Scenario) *cobra.Command {
 			if report == nil {
 				return err
 			}
-			return errors.Join(err, report.Print(cmd.OutOrStdout()), writeFile(jsonFile, func(w io.Writer) error {
+			return errors.Join(err, report.Print(cmd.OutOrStdout()), writeOptionalFile(jsonFile, func(w io.Writer) error {
 				e := json.NewEncoder(w)
 				e.SetIndent("", "  ")
 				return e.Encode(report)
-			}), writeFile(svgFile, report.Plot))
+			}), writeOptionalFile(svgFile, report.Plot))
 		},
 	}
 	fs := cmd.Flags()
@@ -81,7 +81,7 @@ func newScenario(s bench.Scenario) *cobra.Command {
 }
 
 // writeOptionalFile creates the named file and fills it with write. It does nothing if name is empty.
-func writeFile(name string, write func(io.Writer) error) error {
+func writeOptionalFile(name string, write func(io.Writer) error) error {
 	if name == "" {
 		return nil
 	}

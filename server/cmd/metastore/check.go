@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/server/tools/check"
 )
 
-func newCheck() *cobra.Command {
+func newCheckCommand() *cobra.Command {
 	var rev int64
 	var asJSON bool
 	cmd := &cobra.Command{
@@ -26,11 +26,11 @@ version, 6 in use, 7 corrupt.`,
 			if len(args) == 1 {
 				return nil
 			}
-			return usage(fmt.Errorf("expected one argument, the data directory, but got %d", len(args)))
+			return usageError(fmt.Errorf("expected one argument, the data directory, but got %d", len(args)))
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if rev < 0 {
-				return usage(fmt.Errorf("--rev=%d is not valid: expected 0 or a revision", rev))
+				return usageError(fmt.Errorf("--rev=%d is not valid: expected 0 or a revision", rev))
 			}
 			r, err := check.Run(check.Options{DataDir: args[0], Revision: rev})
 			if err != nil {
@@ -39,7 +39,7 @@ version, 6 in use, 7 corrupt.`,
 			if asJSON {
 				return json.NewEncoder(cmd.OutOrStdout()).Encode(r)
 			}
-			return printCheck(cmd.OutOrStdout(), r)
+			return printCheckReport(cmd.OutOrStdout(), r)
 		},
 	}
 	cmd.Flags().Int64Var(&rev, "rev", 0, "Revision to hash (0 means the latest). Two members are consistent if they have the "+
@@ -48,14 +48,14 @@ version, 6 in use, 7 corrupt.`,
 	return cmd
 }
 
-func compacted(rev int64) string {
+func formatCompactRevision(rev int64) string {
 	if rev < 0 {
 		return "never"
 	}
 	return fmt.Sprint(rev)
 }
 
-func printCheck(out io.Writer, r *check.Report) error {
+func printCheckReport(out io.Writer, r *check.Report) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	line := func(name, format string, args ...any) {
 		fmt.Fprintf(w, name+":\t"+format+"\n", args...) // Flush reports any write error
@@ -70,7 +70,7 @@ func printCheck(out io.Writer, r *check.Report) error {
 		line("log", "entries %d to %d, commit index at least %d, segments %d", r.FirstIndex, r.LastIndex, r.CommitIndex, r.Segments)
 		line("applied", "index %d, term %d, flushed index %d", r.AppliedIndex, r.AppliedTerm, r.FlushedIndex)
 		line("revision", "%d", r.Revision)
-		line("compacted", "%s", compacted(r.CompactRevision))
+		line("compacted", "%s", formatCompactRevision(r.CompactRevision))
 		line("keys", "%d", r.Keys)
 		line("leases", "%d", r.Leases)
 		line("auth", "enabled %v, users %d, roles %d", r.AuthEnabled, r.Users, r.Roles)
@@ -86,7 +86,7 @@ func printCheck(out io.Writer, r *check.Report) error {
 			continue
 		}
 		line("keyspace "+k.Name, "revision %d, compacted %s, keys %d, leases %d, users %d, hash %d",
-			k.Revision, compacted(k.CompactRevision), k.Keys, k.Leases, k.Users, k.Hash)
+			k.Revision, formatCompactRevision(k.CompactRevision), k.Keys, k.Leases, k.Users, k.Hash)
 	}
 	for _, n := range r.Notes {
 		line("note", "%s", n)

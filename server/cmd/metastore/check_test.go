@@ -31,7 +31,7 @@ func runCheck(t *testing.T, args ...string) (code int, stdout, stderr string) {
 }
 
 // mustCheck returns the check report of an intact data directory.
-func checked(m *member.Member, args ...string) (r check.Report) {
+func mustCheck(m *member.Member, args ...string) (r check.Report) {
 	m.T.Helper()
 	code, out, errOut := runCheck(m.T, append(args, "--json", m.Dir)...)
 	if err := json.Unmarshal([]byte(out), &r); code != 0 || err != nil {
@@ -86,15 +86,15 @@ func TestSoakCheckAfterKill(t *testing.T) {
 
 		rev := int64(math.MaxInt64)
 		for _, m := range members {
-			r := checked(m)
+			r := mustCheck(m)
 			if r.Members != 3 || r.Incarnations == 0 || r.FlushedIndex <= 1 {
 				t.Errorf("%s: %+v", m.Name, r)
 			}
 			rev = min(rev, r.Revision)
 		}
-		want := checked(members[0], "--rev", fmt.Sprint(rev)).Hash
+		want := mustCheck(members[0], "--rev", fmt.Sprint(rev)).Hash
 		for _, m := range members[1:] {
-			if got := checked(m, "--rev", fmt.Sprint(rev)).Hash; got != want {
+			if got := mustCheck(m, "--rev", fmt.Sprint(rev)).Hash; got != want {
 				t.Errorf("at revision %d %s has the hash %d, %s has %d", rev, m.Name, got, members[0].Name, want)
 			}
 		}
@@ -112,7 +112,7 @@ func TestCheckPrints(t *testing.T) {
 	m := member.New(t, "solo", member.Engines()[0])
 	m.Start()
 	m.WaitServing()
-	onKeyspaces(t, m, "create", "tenant")
+	mustKeyspace(t, m, "create", "tenant")
 	if _, err := member.Connect(t, m).Put(member.Within(t, member.Patience), "k", "v"); err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // stallingProxy is a TCP proxy that stalls each connection after a number of bytes.
-type choke struct {
+type stallingProxy struct {
 	address string
 	// reached is closed when a connection stalls. released is closed by release.
 	reached, released chan struct{}
@@ -17,13 +17,13 @@ type choke struct {
 }
 
 // newStallingProxy returns a proxy that stalls after limit bytes to or from the server.
-func newChoke(t *testing.T, target string, limit int64, toServer bool) *choke {
+func newStallingProxy(t *testing.T, target string, limit int64, toServer bool) *stallingProxy {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &choke{address: l.Addr().String(), reached: make(chan struct{}), released: make(chan struct{})}
+	c := &stallingProxy{address: l.Addr().String(), reached: make(chan struct{}), released: make(chan struct{})}
 	var running sync.WaitGroup
 	var open sync.Map // all connections, to close them when the test ends
 	running.Go(func() {
@@ -43,8 +43,8 @@ func newChoke(t *testing.T, target string, limit int64, toServer bool) *choke {
 			if toServer {
 				limited, free = client, server
 			}
-			running.Go(func() { c.carry(free, limited, limit) })
-			running.Go(func() { c.carry(limited, free, 1<<60) })
+			running.Go(func() { c.forward(free, limited, limit) })
+			running.Go(func() { c.forward(limited, free, 1<<60) })
 		}
 	})
 	t.Cleanup(func() {
@@ -57,7 +57,7 @@ func newChoke(t *testing.T, target string, limit int64, toServer bool) *choke {
 }
 
 // forward copies until one side closes, and then closes both.
-func (c *choke) carry(to, from net.Conn, limit int64) {
+func (c *stallingProxy) forward(to, from net.Conn, limit int64) {
 	_, err := io.CopyN(to, from, limit)
 	if err == nil {
 		c.once.Do(func() { close(c.reached) })
@@ -68,4 +68,4 @@ func (c *choke) carry(to, from net.Conn, limit int64) {
 }
 
 // release resumes the stalled connections.
-func (c *choke) release() { c.freed.Do(func() { close(c.released) }) }
+func (c *stallingProxy) release() { c.freed.Do(func() { close(c.released) }) }

@@ -46,11 +46,11 @@ type connection struct {
 }
 
 func (c *connection) register(fs *pflag.FlagSet) {
-	c.registerAccess(fs)
+	c.registerEndpointFlags(fs)
 	fs.DurationVar(&c.timeout, "timeout", defaultTimeout, "Timeout for the whole command.")
 }
 
-func (c *connection) registerAccess(fs *pflag.FlagSet) {
+func (c *connection) registerEndpointFlags(fs *pflag.FlagSet) {
 	fs.StringSliceVar(&c.endpoints, "endpoints", nil, "Comma-separated list of the cluster's client URLs.")
 	fs.StringVar(&c.tls.TrustedCAFile, "cacert", "", "Path to the CA bundle that verifies the members' certificates.")
 	fs.StringVar(&c.tls.CertFile, "cert", "", "Path to the client certificate to present to the members.")
@@ -61,32 +61,32 @@ func (c *connection) registerAccess(fs *pflag.FlagSet) {
 
 // clientConfig returns the etcd client configuration. Without --endpoints, it uses the endpoint and
 // certificates of the member running in this container.
-func (c *connection) config(in io.Reader) (config clientv3.Config, err error) {
+func (c *connection) clientConfig(in io.Reader) (config clientv3.Config, err error) {
 	if len(c.endpoints) == 0 {
-		own, err := ownAccess()
+		local, err := discoverLocalAccess()
 		if err != nil {
 			return config, fmt.Errorf("read connection defaults from the local member: %w", err)
 		}
-		c.endpoints = []string{own.endpoint}
+		c.endpoints = []string{local.endpoint}
 		if c.tls.Empty() && c.tls.TrustedCAFile == "" {
-			c.tls.TrustedCAFile, c.tls.CertFile, c.tls.KeyFile = own.cacert, own.cert, own.key
+			c.tls.TrustedCAFile, c.tls.CertFile, c.tls.KeyFile = local.cacert, local.cert, local.key
 		}
 	}
 	config = clientv3.Config{Endpoints: c.endpoints, DialTimeout: cmp.Or(c.timeout, defaultTimeout), Logger: zap.NewNop()}
 	config.DialOptions = []grpc.DialOption{metastorepb.WithLargeResponses()}
 	if strings.HasPrefix(c.endpoints[0], "https://") || c.tls.TrustedCAFile != "" {
 		if config.TLS, err = c.tls.ClientConfig(); err != nil {
-			return config, usage(fmt.Errorf("--cacert, --cert or --key: %w", err))
+			return config, usageError(fmt.Errorf("--cacert, --cert or --key: %w", err))
 		}
 	}
-	var given bool
-	switch config.Username, config.Password, given = strings.Cut(c.user, ":"); {
+	var hasPassword bool
+	switch config.Username, config.Password, hasPassword = strings.Cut(c.user, ":"); {
 	case c.passwordStdin && c.password == "":
 		c.password, err = readPassword(in, c.user)
 		fallthrough
 	case c.passwordStdin:
 		config.Password = c.password
-	case !given:
+	case !hasPassword:
 		config.Password = os.Getenv("METASTORE_PASSWORD")
 	}
 	return config, err
@@ -97,7 +97,7 @@ func (c *connection) config(in io.Reader) (config clientv3.Config, err error) {
 // for the password.
 func readPassword(in io.Reader, user string) (string, error) {
 	if user == "" || strings.Contains(user, ":") {
-		return "", usage(errors.New("--password-stdin requires --user=NAME, without a password"))
+		return "", usageError(errors.New("--password-stdin requires --user=NAME, without a password"))
 	}
 	if terminal, ok := in.(*os.File); ok && term.IsTerminal(int(terminal.Fd())) {
 		fmt.Fprint(os.Stderr, "Password: ")
@@ -117,19 +117,19 @@ func readPassword(in io.Reader, user string) (string, error) {
 			return "", fmt.Errorf("--password-stdin: %w", err)
 		}
 		if b[0] == 0 && len(password) == 0 {
-			return "", usage(errors.New("--password-stdin: no password on standard input"))
+			return "", usageError(errors.New("--password-stdin: no password on standard input"))
 		}
 		if b[0] == 0 {
 			return string(password), nil
 		}
 	}
-	return "", usage(fmt.Errorf("--password-stdin: the password is too long; the limit is %d bytes", maxPasswordBytes))
+	return "", usageError(fmt.Errorf("--password-stdin: the password is too long; the limit is %d bytes", maxPasswordBytes))
 }
 
 // withClient calls do with a connected client. The context is canceled on SIGINT, on SIGTERM, and after the
 // timeout, unless the timeout is 0.
-func (c *connection) call(cmd *cobra.Command, do func(context.Context, *clientv3.Client) error) (err error) {
-	config, err := c.config(cmd.InOrStdin()) // before installing the signal handler, so that Ctrl-C interrupts a password prompt
+func (c *connection) withClient(cmd *cobra.Command, do func(context.Context, *clientv3.Client) error) (err error) {
+	config, err := c.clientConfig(cmd.InOrStdin()) // before installing the signal handler, so that Ctrl-C interrupts a password prompt
 	if err != nil {
 		return err
 	}

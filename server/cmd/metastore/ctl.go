@@ -22,39 +22,39 @@ password on a terminal and otherwise reads it from standard input.`
 
 // newCtlCommand returns the command that embeds etcdctl. etcdctl's command tree is built only when ctl runs,
 // because the server needs neither those commands nor their flags.
-func newCtl() *cobra.Command {
+func newCtlCommand() *cobra.Command {
 	ctl := &cobra.Command{
 		Use: "ctl", Short: "Run etcdctl commands against a cluster", DisableFlagParsing: true,
 		RunE: func(_ *cobra.Command, args []string) error {
 			cobra.EnablePrefixMatching = true // as in etcdctl, "member l" means "member list"
-			own, err := ownAccess()
+			local, err := discoverLocalAccess()
 			if err != nil {
 				fmt.Fprintf(os.Stderr, "metastore ctl: cannot read connection defaults from the local member: %v\n", err)
 			}
-			root := newEtcdctl(own)
+			root := newEtcdctlRoot(local)
 			root.SetArgs(args)
 			return root.Execute()
 		},
 	}
-	ctl.SetHelpFunc(func(*cobra.Command, []string) { _ = newEtcdctl(access{}).Help() }) // Help only prints
+	ctl.SetHelpFunc(func(*cobra.Command, []string) { _ = newEtcdctlRoot(localAccess{}).Help() }) // Help only prints
 	return ctl
 }
 
 // newEtcdctlRoot assembles etcdctl's commands, as package ctlv3 does. That package's root command cannot be
 // reused, because it calls itself etcdctl in all help texts and does not accept different defaults.
-func newEtcdctl(own access) *cobra.Command {
+func newEtcdctlRoot(local localAccess) *cobra.Command {
 	root := &cobra.Command{
 		Use: "ctl", Long: ctlLong, SilenceUsage: true, SilenceErrors: true,
 		Annotations:       map[string]string{cobra.CommandDisplayNameAnnotation: "metastore ctl"},
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if own.warning != "" && !cmd.Flags().Changed("cert") && os.Getenv("ETCDCTL_CERT") == "" {
-				fmt.Fprintln(os.Stderr, "metastore ctl: "+own.warning)
+			if local.warning != "" && !cmd.Flags().Changed("cert") && os.Getenv("ETCDCTL_CERT") == "" {
+				fmt.Fprintln(os.Stderr, "metastore ctl: "+local.warning)
 			}
-			return takePassword(cmd)
+			return applyPasswordStdin(cmd)
 		},
 	}
-	registerEtcdctl(root.PersistentFlags(), own)
+	registerEtcdctlFlags(root.PersistentFlags(), local)
 	root.PersistentFlags().Bool(passwordStdinFlag, false, passwordStdinUsage)
 	root.AddGroup(etcdctl.NewKVGroup(), etcdctl.NewClusterMaintenanceGroup(), etcdctl.NewConcurrencyGroup(),
 		etcdctl.NewAuthenticationGroup(), etcdctl.NewUtilityGroup())
@@ -62,7 +62,7 @@ func newEtcdctl(own access) *cobra.Command {
 		etcdctl.NewGetCommand(), etcdctl.NewPutCommand(), etcdctl.NewDelCommand(), etcdctl.NewTxnCommand(),
 		etcdctl.NewCompactionCommand(), etcdctl.NewAlarmCommand(), etcdctl.NewDefragCommand(), etcdctl.NewEndpointCommand(),
 		etcdctl.NewMoveLeaderCommand(), etcdctl.NewWatchCommand(), etcdctl.NewVersionCommand(), etcdctl.NewLeaseCommand(),
-		etcdctl.NewMemberCommand(), newCtlSnapshot(), etcdctl.NewMakeMirrorCommand(), etcdctl.NewLockCommand(),
+		etcdctl.NewMemberCommand(), newCtlSnapshotCommand(), etcdctl.NewMakeMirrorCommand(), etcdctl.NewLockCommand(),
 		etcdctl.NewElectCommand(), etcdctl.NewAuthCommand(), etcdctl.NewUserCommand(), etcdctl.NewRoleCommand(),
 		etcdctl.NewCheckCommand(), etcdctl.NewDowngradeCommand(), etcdctl.NewOptionsCommand(root),
 	)
@@ -88,14 +88,14 @@ func newEtcdctl(own access) *cobra.Command {
 
 // newCtlSnapshotCommand adds the restore and status subcommands, which etcdctl removed in v3.6 but scripts
 // still use.
-func newCtlSnapshot() *cobra.Command {
+func newCtlSnapshotCommand() *cobra.Command {
 	cmd := etcdctl.NewSnapshotCommand()
-	cmd.AddCommand(newSnapshotRestore(), newSnapshotStatus())
+	cmd.AddCommand(newSnapshotRestoreCommand(), newSnapshotStatusCommand())
 	return cmd
 }
 
 // applyPasswordStdin translates --password-stdin to --password, which etcdctl's commands understand.
-func takePassword(cmd *cobra.Command) error {
+func applyPasswordStdin(cmd *cobra.Command) error {
 	fs := cmd.Root().PersistentFlags()
 	if fs.Lookup(passwordStdinFlag).Value.String() != "true" {
 		return nil
@@ -109,8 +109,8 @@ func takePassword(cmd *cobra.Command) error {
 
 // registerEtcdctlFlags registers etcdctl's global flags, with etcdctl's help texts. The commands look these
 // flags up by name.
-func registerEtcdctl(fs *pflag.FlagSet, own access) {
-	fs.StringSlice("endpoints", []string{own.endpoint}, "gRPC endpoints")
+func registerEtcdctlFlags(fs *pflag.FlagSet, local localAccess) {
+	fs.StringSlice("endpoints", []string{local.endpoint}, "gRPC endpoints")
 	fs.Bool("debug", false, "enable client-side debug logging")
 	fs.StringP("write-out", "w", "simple", "set the output format (fields, json, protobuf, simple, table)")
 	fs.Bool("hex", false, "print byte strings as hex encoded strings")
@@ -123,9 +123,9 @@ func registerEtcdctl(fs *pflag.FlagSet, own access) {
 	fs.Bool("insecure-transport", true, "disable transport security for client connections")
 	fs.Bool("insecure-discovery", true, "accept insecure SRV records describing cluster endpoints")
 	fs.Bool("insecure-skip-tls-verify", false, "skip server certificate verification (CAUTION: this option should be enabled only for testing purposes)")
-	fs.String("cert", own.cert, "identify secure client using this TLS certificate file")
-	fs.String("key", own.key, "identify secure client using this TLS key file")
-	fs.String("cacert", own.cacert, "verify certificates of TLS-enabled secure servers using this CA bundle")
+	fs.String("cert", local.cert, "identify secure client using this TLS certificate file")
+	fs.String("key", local.key, "identify secure client using this TLS key file")
+	fs.String("cacert", local.cacert, "verify certificates of TLS-enabled secure servers using this CA bundle")
 	fs.String("auth-jwt-token", "", "JWT token used for authentication (if this option is used, --user and --password should not be set)")
 	fs.String("user", "", "username[:password] for authentication (prompt if password is not supplied)")
 	fs.String("password", "", "password for authentication (if this option is used, --user option shouldn't include password)")

@@ -17,7 +17,7 @@ import (
 )
 
 // localAccess holds the endpoint and TLS files for connecting to a member on the same machine.
-type access struct {
+type localAccess struct {
 	endpoint          string
 	cacert, cert, key string
 	// warning, if not empty, explains why the member will reject this client certificate.
@@ -26,16 +26,16 @@ type access struct {
 
 // handshakeTimeout limits the TLS handshake that finds out which CAs the local member accepts. Tests override
 // it.
-var answerTimeout = 2 * time.Second
+var handshakeTimeout = 2 * time.Second
 
 // initProcessDir is the /proc directory of the container's main process. Tests override it.
-var firstProcess = "/proc/1"
+var initProcessDir = "/proc/1"
 
 // discoverLocalAccess returns the connection settings for the member running in this container, based on its
 // command line, environment and config file. If there is no such member, it returns etcd's default endpoint.
-func ownAccess() (access, error) {
-	a := access{endpoint: "127.0.0.1:2379"}
-	line, err := os.ReadFile(filepath.Join(firstProcess, "cmdline"))
+func discoverLocalAccess() (localAccess, error) {
+	a := localAccess{endpoint: "127.0.0.1:2379"}
+	line, err := os.ReadFile(filepath.Join(initProcessDir, "cmdline"))
 	args := strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00")
 	if err != nil || filepath.Base(args[0]) != "metastore" || len(args) > 1 && !strings.HasPrefix(args[1], "-") {
 		return a, nil // the container's main process is not a MetaStore member
@@ -44,12 +44,12 @@ func ownAccess() (access, error) {
 	if err != nil {
 		return a, err
 	}
-	return accessTo(&c)
+	return localAccessFromConfig(&c)
 }
 
 // localAccessFromConfig derives the connection settings from a member's configuration. It prefers a listener
 // without TLS, which needs no certificate and is safe because the traffic stays on the machine.
-func accessTo(c *config.Config) (access, error) {
+func localAccessFromConfig(c *config.Config) (localAccess, error) {
 	secure := func(u url.URL) bool { return u.Scheme == "https" || u.Scheme == "unixs" }
 	u := c.ListenClientURLs[0]
 	if i := slices.IndexFunc(c.ListenClientURLs, func(u url.URL) bool { return !secure(u) }); i >= 0 {
@@ -60,24 +60,24 @@ func accessTo(c *config.Config) (access, error) {
 	}
 	info := c.ClientTLS
 	if !secure(u) || info.CertFile == "" {
-		return access{endpoint: u.String()}, nil
+		return localAccess{endpoint: u.String()}, nil
 	}
-	shown, err := tls.LoadX509KeyPair(info.CertFile, info.KeyFile)
+	serverCert, err := tls.LoadX509KeyPair(info.CertFile, info.KeyFile)
 	if err != nil {
-		return access{endpoint: u.String()}, err
+		return localAccess{endpoint: u.String()}, err
 	}
 	// If the certificate is not valid for the listen address, use an advertised URL, as other clients do.
 	for _, advertised := range c.AdvertiseClientURLs {
-		if shown.Leaf.VerifyHostname(u.Hostname()) != nil && secure(advertised) {
+		if serverCert.Leaf.VerifyHostname(u.Hostname()) != nil && secure(advertised) {
 			u = advertised
 		}
 	}
 	// Pin the member's own certificate as the CA, because no setting names the CA of the server certificate.
 	// No other server is trusted.
-	a := access{endpoint: u.String(), cacert: info.CertFile, cert: info.ClientCertFile, key: info.ClientKeyFile}
-	if a.cert == "" || !a.fits(u) {
+	a := localAccess{endpoint: u.String(), cacert: info.CertFile, cert: info.ClientCertFile, key: info.ClientKeyFile}
+	if a.cert == "" || !a.isClientCertAccepted(u) {
 		a.cert, a.key = info.CertFile, info.KeyFile
-		if usages := shown.Leaf.ExtKeyUsage; info.ClientCertAuth && len(usages) > 0 && !slices.Contains(usages, x509.ExtKeyUsageClientAuth) {
+		if usages := serverCert.Leaf.ExtKeyUsage; info.ClientCertAuth && len(usages) > 0 && !slices.Contains(usages, x509.ExtKeyUsageClientAuth) {
 			a.warning = fmt.Sprintf("the member requires client certificates, but its own certificate (%s) is valid only for servers: "+
 				"specify another with --cert and --key", a.cert)
 		}
@@ -88,25 +88,25 @@ func accessTo(c *config.Config) (access, error) {
 // isClientCertAccepted reports whether the member accepts the CA that issued the client certificate. A member
 // that was started with older settings may not. It returns true if the member cannot be asked, so that the
 // command itself reports the error.
-func (a *access) fits(u url.URL) bool {
-	own, err := tls.LoadX509KeyPair(a.cert, a.key)
+func (a *localAccess) isClientCertAccepted(u url.URL) bool {
+	clientCert, err := tls.LoadX509KeyPair(a.cert, a.key)
 	trusted, readErr := os.ReadFile(a.cacert)
 	if err != nil || readErr != nil || u.Scheme != "https" {
 		return true
 	}
-	known, roots := true, x509.NewCertPool()
+	accepted, roots := true, x509.NewCertPool()
 	roots.AppendCertsFromPEM(trusted)
-	c, err := tls.DialWithDialer(&net.Dialer{Timeout: answerTimeout}, "tcp", u.Host, &tls.Config{
+	c, err := tls.DialWithDialer(&net.Dialer{Timeout: handshakeTimeout}, "tcp", u.Host, &tls.Config{
 		MinVersion: tls.VersionTLS12, RootCAs: roots,
 		GetClientCertificate: func(r *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			if known = r.SupportsCertificate(&own) == nil; !known {
+			if accepted = r.SupportsCertificate(&clientCert) == nil; !accepted {
 				return &tls.Certificate{}, nil
 			}
-			return &own, nil
+			return &clientCert, nil
 		},
 	})
 	if err == nil {
 		_ = c.Close() // only the handshake was needed
 	}
-	return known
+	return accepted
 }

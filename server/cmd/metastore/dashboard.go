@@ -23,7 +23,7 @@ only on localhost unless --listen is set.
 In a member's container, the endpoint and certificates are taken from the member's
 configuration. Elsewhere, the default endpoint is 127.0.0.1:2379.`
 
-func newDashboard() *cobra.Command {
+func newDashboardCommand() *cobra.Command {
 	c := &connection{}
 	var address string
 	var hosts []string
@@ -31,7 +31,7 @@ func newDashboard() *cobra.Command {
 		Use: "dashboard", Short: "Serve a web dashboard for a cluster", Long: dashboardLong, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return serveDashboard(cmd, c, address, hosts) },
 	}
-	c.registerAccess(cmd.Flags())
+	c.registerEndpointFlags(cmd.Flags())
 	cmd.Flags().StringVar(&address, "listen", "127.0.0.1:2382", "Address and port to serve the dashboard on.")
 	cmd.Flags().StringSliceVar(&hosts, "allow-host", nil, "Host names under which the dashboard may be accessed, in addition to "+
 		"localhost and IP addresses.")
@@ -41,14 +41,14 @@ func newDashboard() *cobra.Command {
 func serveDashboard(cmd *cobra.Command, c *connection, address string, hosts []string) error {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
-		return usage(fmt.Errorf("--listen=%s is not valid: expected an address with a port, such as 127.0.0.1:2382", address))
+		return usageError(fmt.Errorf("--listen=%s is not valid: expected an address with a port, such as 127.0.0.1:2382", address))
 	}
-	config, err := c.config(cmd.InOrStdin())
+	config, err := c.clientConfig(cmd.InOrStdin())
 	if err != nil {
 		return err
 	}
 	if config.Username != "" && config.Password == "" {
-		return usage(errors.New("--user has no password; add --password-stdin, or set METASTORE_PASSWORD"))
+		return usageError(errors.New("--user has no password; add --password-stdin, or set METASTORE_PASSWORD"))
 	}
 	config.DialKeepAliveTime, config.DialKeepAliveTimeout = 10*time.Second, 5*time.Second
 	l, err := net.Listen("tcp", address)

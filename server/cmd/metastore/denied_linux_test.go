@@ -14,10 +14,10 @@ import (
 )
 
 // unprivilegedUID is a user that owns no files, like the user of a container.
-const someone = 65532
+const unprivilegedUID = 65532
 
 // runUnprivileged runs the binary as a user that owns none of the files.
-func asSomeone(t *testing.T, args ...string) (output string, code int) {
+func runUnprivileged(t *testing.T, args ...string) (output string, code int) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, to run a program as another user")
@@ -31,7 +31,7 @@ func asSomeone(t *testing.T, args ...string) (output string, code int) {
 	cmd.Env = append(os.Environ(), member.Env...)
 	cmd.Dir = "/"
 	cmd.ExtraFiles = []*os.File{program}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: someone, Gid: someone}}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: unprivilegedUID, Gid: unprivilegedUID}}
 	out, err := cmd.CombinedOutput()
 	if cmd.ProcessState == nil {
 		t.Fatal(err)
@@ -59,12 +59,12 @@ func TestFilesOfAnotherUser(t *testing.T) {
 		t.Fatal(err)
 	}
 	own := filepath.Join(dir, "own")
-	if err := errors.Join(os.Mkdir(own, 0o700), os.Chown(own, someone, someone)); err != nil && os.Geteuid() == 0 {
+	if err := errors.Join(os.Mkdir(own, 0o700), os.Chown(own, unprivilegedUID, unprivilegedUID)); err != nil && os.Geteuid() == 0 {
 		t.Fatal(err)
 	}
 	ofClosed := fmt.Sprintf("%s has mode 0700 and belongs to user 0", closed)
-	ofFile := fmt.Sprintf("%s has mode 0600 and belongs to user 0 and group 0, but this process runs as user %d", file, someone)
-	ofDir := fmt.Sprintf("%s has mode 0755 and belongs to user 0 and group 0, but this process runs as user %d", dir, someone)
+	ofFile := fmt.Sprintf("%s has mode 0600 and belongs to user 0 and group 0, but this process runs as user %d", file, unprivilegedUID)
+	ofDir := fmt.Sprintf("%s has mode 0755 and belongs to user 0 and group 0, but this process runs as user %d", dir, unprivilegedUID)
 	made := "--data-dir=" + filepath.Join(dir, "made")
 	for _, c := range []struct {
 		name, want string
@@ -82,8 +82,8 @@ func TestFilesOfAnotherUser(t *testing.T) {
 		{"check", ofClosed, []string{"check", closed}},
 		{"snapshot in a closed folder", ofClosed, []string{"snapshot", "status", closed + "/snapshot.db"}},
 	} {
-		out, code := asSomeone(t, c.args...)
-		if code == 0 || !strings.Contains(out, c.want) || !strings.Contains(out, fmt.Sprintf("chown %d", someone)) {
+		out, code := runUnprivileged(t, c.args...)
+		if code == 0 || !strings.Contains(out, c.want) || !strings.Contains(out, fmt.Sprintf("chown %d", unprivilegedUID)) {
 			t.Errorf("%s: exit code %d, %q lacks %q", c.name, code, member.Tail(out, 3), c.want)
 		}
 	}

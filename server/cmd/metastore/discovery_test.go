@@ -21,10 +21,10 @@ import (
 )
 
 // dnsServerEnv is the environment variable with the address of the DNS server that a test member uses.
-const asksDNS = "METASTORE_TEST_DNS"
+const dnsServerEnv = "METASTORE_TEST_DNS"
 
 func useTestDNS() {
-	addr := os.Getenv(asksDNS)
+	addr := os.Getenv(dnsServerEnv)
 	if addr == "" {
 		return
 	}
@@ -56,7 +56,7 @@ func startDNS(t *testing.T, service string, members []*member.Member, after time
 		}
 	})
 	t.Cleanup(func() { _ = conn.Close(); done.Wait() })
-	return asksDNS + "=" + conn.LocalAddr().String()
+	return dnsServerEnv + "=" + conn.LocalAddr().String()
 }
 
 func answerDNS(question []byte, service string, members []*member.Member) []byte {
@@ -86,7 +86,7 @@ func answerDNS(question []byte, service string, members []*member.Member) []byte
 }
 
 // startWithoutInitialCluster starts a member without --initial-cluster.
-func without(m *member.Member, extra ...string) {
+func startWithoutInitialCluster(m *member.Member, extra ...string) {
 	var args []string
 	for _, a := range m.Args() {
 		if !strings.HasPrefix(a, "--initial-cluster=") {
@@ -121,20 +121,20 @@ func TestDiscoverBySRV(t *testing.T) {
 		m.Env = append(m.Env, dns)
 	}
 	for _, m := range members {
-		without(m, "--discovery-srv=test", "--discovery-srv-name=blue")
+		startWithoutInitialCluster(m, "--discovery-srv=test", "--discovery-srv-name=blue")
 	}
 	wantMembers(t, members, 3)
 	// After bootstrapping, a member no longer needs DNS.
 	members[2].Kill()
-	without(members[2], "--discovery-srv=nowhere")
+	startWithoutInitialCluster(members[2], "--discovery-srv=nowhere")
 	members[2].WaitServing()
 
-	without(stranger, "--discovery-srv=test", "--discovery-srv-name=blue")
+	startWithoutInitialCluster(stranger, "--discovery-srv=test", "--discovery-srv-name=blue")
 	if code := stranger.ExitCode(20 * time.Second); code == 0 || !strings.Contains(stranger.Output.String(), `cannot find local etcd member \"stranger\" in SRV records`) &&
 		!strings.Contains(stranger.Output.String(), `cannot find local etcd member "stranger" in SRV records`) {
 		t.Errorf("a stranger ends with %d:\n%s", code, stranger.Output)
 	}
-	without(lost, "--discovery-srv=elsewhere")
+	startWithoutInitialCluster(lost, "--discovery-srv=elsewhere")
 	if code := lost.ExitCode(20 * time.Second); code == 0 || !strings.Contains(lost.Output.String(), "error querying DNS SRV records for _etcd-server") {
 		t.Errorf("without records a member ends with %d:\n%s", code, lost.Output)
 	}
@@ -150,7 +150,7 @@ func TestJoinerDiscoversAgain(t *testing.T) {
 	members[0].Start()
 	members[0].WaitServing()
 	member.AddLearner(t, member.Connect(t, members[0]), joiner)
-	without(joiner, "--discovery-srv=test", "--listen-peer-urls=http://"+freeport.On("127.0.0.1")) // the wrong peer address keeps it from receiving state
+	startWithoutInitialCluster(joiner, "--discovery-srv=test", "--listen-peer-urls=http://"+freeport.On("127.0.0.1")) // the wrong peer address keeps it from receiving state
 	member.Eventually(t, 20*time.Second, func() error {
 		marker, err := os.ReadFile(filepath.Join(joiner.Dir, "MARKER"))
 		if err == nil && !strings.Contains(string(marker), `"starts":1`) {
@@ -159,7 +159,7 @@ func TestJoinerDiscoversAgain(t *testing.T) {
 		return err
 	})
 	joiner.Kill()
-	without(joiner, "--discovery-srv=test")
+	startWithoutInitialCluster(joiner, "--discovery-srv=test")
 	member.Eventually(t, 30*time.Second, func() error {
 		if !strings.Contains(joiner.Output.String(), "ready to serve client requests") {
 			return errors.New("the joiner is not ready")
@@ -189,7 +189,7 @@ func TestDiscoverByToken(t *testing.T) {
 	ctx := member.Within(t, time.Minute)
 	discovery := []string{"--discovery-token=tok", "--discovery-endpoints=http://" + registry[0].ClientAddr}
 	early := member.New(t, "early", member.Engines()[0])
-	without(early, discovery...)
+	startWithoutInitialCluster(early, discovery...)
 	if code := early.ExitCode(20 * time.Second); code != exit.Failure || !strings.Contains(early.Output.String(), "discovery: size key not found") {
 		t.Errorf("without a size a member ends with %d:\n%s", code, early.Output)
 	}
@@ -198,18 +198,18 @@ func TestDiscoverByToken(t *testing.T) {
 	}
 	members := member.NewCluster(t, member.Engines()[0], 3)
 	for _, m := range members {
-		without(m, discovery...)
+		startWithoutInitialCluster(m, discovery...)
 	}
 	wantMembers(t, members, 3)
 	late := member.New(t, "late", member.Engines()[0])
-	without(late, discovery...)
+	startWithoutInitialCluster(late, discovery...)
 	if code := late.ExitCode(20 * time.Second); code != exit.Failure || !strings.Contains(late.Output.String(), "discovery: cluster is full") {
 		t.Errorf("a fourth member ends with %d:\n%s", code, late.Output)
 	}
 	// After bootstrapping, a member no longer needs the discovery cluster.
 	registry[0].Kill()
 	members[1].Kill()
-	without(members[1], discovery...)
+	startWithoutInitialCluster(members[1], discovery...)
 	members[1].WaitServing()
 }
 
@@ -221,7 +221,7 @@ func TestDiscoveryEndsWithASignal(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := member.New(t, "alone", member.Engines()[0])
-	without(m, "--discovery-token=tok", "--discovery-endpoints="+registry[0].ClientAddr)
+	startWithoutInitialCluster(m, "--discovery-token=tok", "--discovery-endpoints="+registry[0].ClientAddr)
 	member.Eventually(t, 20*time.Second, func() error {
 		if !strings.Contains(m.Output.String(), "waiting for peers") {
 			return errors.New("it does not wait yet")

@@ -36,8 +36,8 @@ func TestDataDirOfEtcd(t *testing.T) {
 	fresh := m.Dir
 	m.Dir = etcd
 	m.Start()
-	if code := m.ExitCode(member.Patience); code != exit.Foreign {
-		t.Errorf("exit code %d, want %d", code, exit.Foreign)
+	if code := m.ExitCode(member.Patience); code != exit.WrongDataDir {
+		t.Errorf("exit code %d, want %d", code, exit.WrongDataDir)
 	}
 	if names, err := os.ReadDir(etcd); err != nil || len(names) != 1 {
 		t.Errorf("etcd's folder holds %v, %v", names, err)

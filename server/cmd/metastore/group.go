@@ -18,7 +18,7 @@ keyspace is placed in the least loaded group. The default keyspace is in group 1
 In a member's container, the endpoint and certificates are taken from the member's
 configuration. Elsewhere, the default endpoint is 127.0.0.1:2379.`
 
-func newGroup() *cobra.Command {
+func newGroupCommand() *cobra.Command {
 	c := &connection{}
 	cmd := &cobra.Command{
 		Use: "group", Short: "Manage Raft groups, which spread writes across members", Long: groupLong,
@@ -30,7 +30,7 @@ func newGroup() *cobra.Command {
 }
 
 func (c *connection) addGroup() *cobra.Command {
-	return c.onService("add", "Add a Raft group (after the first, members cannot be downgraded)", 0,
+	return c.rpcCommand("add", "Add a Raft group (after the first, members cannot be downgraded)", 0,
 		func(ctx context.Context, cmd *cobra.Command, conn *grpc.ClientConn, _ []string) error {
 			r, err := metastorepb.NewGroupsClient(conn).Add(ctx, &metastorepb.GroupAddRequest{})
 			if err != nil {
@@ -43,7 +43,7 @@ func (c *connection) addGroup() *cobra.Command {
 
 func (c *connection) listGroups() *cobra.Command {
 	var asJSON bool
-	cmd := c.onService("list", "List the Raft groups with their leader, keyspace count and size", 0,
+	cmd := c.rpcCommand("list", "List the Raft groups with their leader, keyspace count and size", 0,
 		func(ctx context.Context, cmd *cobra.Command, conn *grpc.ClientConn, _ []string) error {
 			r, err := metastorepb.NewGroupsClient(conn).List(ctx, &metastorepb.GroupListRequest{})
 			if err != nil {
@@ -59,7 +59,7 @@ func (c *connection) listGroups() *cobra.Command {
 				if g.Leader != 0 {
 					leader = fmt.Sprintf("%x", g.Leader)
 				}
-				fmt.Fprintf(w, "%d\t%s\t%d\t%s\n", g.Id, leader, g.Keyspaces, size(g.SizeBytes))
+				fmt.Fprintf(w, "%d\t%s\t%d\t%s\n", g.Id, leader, g.Keyspaces, formatSize(g.SizeBytes))
 			}
 			return w.Flush()
 		})

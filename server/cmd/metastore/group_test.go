@@ -26,7 +26,7 @@ func onGroups(t *testing.T, m *member.Member) subcommands {
 }
 
 // listGroups returns the groups that a member lists.
-func groupsOf(t *testing.T, m *member.Member) (all []*metastorepb.Group) {
+func listGroups(t *testing.T, m *member.Member) (all []*metastorepb.Group) {
 	t.Helper()
 	out, errs, code := onGroups(t, m).run("list", "--json")
 	if code != 0 {
@@ -52,7 +52,7 @@ func addGroups(t *testing.T, members []*member.Member) {
 	member.Eventually(t, member.StartPatience, func() error {
 		for _, m := range members {
 			leads := map[uint64]int{}
-			all := groupsOf(t, m)
+			all := listGroups(t, m)
 			for _, g := range all {
 				leads[g.Leader]++
 			}
@@ -69,12 +69,12 @@ func addGroups(t *testing.T, members []*member.Member) {
 func putInGroup(t *testing.T, m *member.Member, group int, name string, how ...string) {
 	t.Helper()
 	member.Eventually(t, member.StartPatience, func() error {
-		onKeyspaces(t, m, how...)
-		got := onKeyspaces(t, m, "get", name)
+		mustKeyspace(t, m, how...)
+		got := mustKeyspace(t, m, "get", name)
 		if strings.Contains(strings.ReplaceAll(got, " ", ""), fmt.Sprintf("Group:%d\n", group)) {
 			return nil
 		}
-		onKeyspaces(t, m, "delete", name)
+		mustKeyspace(t, m, "delete", name)
 		return fmt.Errorf("%s is not in group %d:\n%s", name, group, got)
 	})
 }
@@ -129,30 +129,30 @@ func TestSoakKeyspacesInGroups(t *testing.T) {
 		for group := 1; group <= groupCount; group++ {
 			name := fmt.Sprint("tenant-", group)
 			awaitExpiry[group-1]()
-			fillHistory(t, inKeyspace(t, name, members[group%3]), 50*group)
-			want[name] = held(t, name, members[0])
+			fillHistory(t, keyspaceClient(t, name, members[group%3]), 50*group)
+			want[name] = summarizeKeyspace(t, name, members[0])
 		}
 		for group := 1; group <= groupCount; group++ {
 			name, file := fmt.Sprint("tenant-", group), filepath.Join(t.TempDir(), "tenant.db")
-			onKeyspaces(t, members[1], "export", name, file)
+			mustKeyspace(t, members[1], "export", name, file)
 			putInGroup(t, members[2], group, "copy-of-"+name, "import", "copy-of-"+name, file)
 			want["copy-of-"+name] = want[name]
 		}
 		for _, m := range members {
 			for name, is := range want {
-				if got := held(t, name, m); got != is {
+				if got := summarizeKeyspace(t, name, m); got != is {
 					t.Errorf("%s: the keyspace %s has %s, want %s", m.Name, name, got, is)
 				}
 			}
 		}
 		restoreGroups(t, members, want)
-		for _, g := range groupsOf(t, members[0]) {
+		for _, g := range listGroups(t, members[0]) {
 			if g.Keyspaces != 2 {
 				t.Errorf("group %d has %d keyspaces", g.Id, g.Keyspaces)
 			}
-			onKeyspaces(t, members[0], "delete", fmt.Sprint("copy-of-tenant-", g.Id))
+			mustKeyspace(t, members[0], "delete", fmt.Sprint("copy-of-tenant-", g.Id))
 		}
-		for _, g := range groupsOf(t, members[0]) {
+		for _, g := range listGroups(t, members[0]) {
 			if g.Keyspaces != 1 {
 				t.Errorf("group %d has %d keyspaces after one was deleted", g.Id, g.Keyspaces)
 			}
@@ -166,17 +166,17 @@ func useThroughAll(t *testing.T, members []*member.Member, name string) (awaitEx
 	t.Helper()
 	const leaseSeconds = 10
 	ctx := member.Within(t, 2*time.Minute)
-	watch := inKeyspace(t, name, members[0]).Watch(ctx, "from-", clientv3.WithPrefix(), clientv3.WithRev(1))
-	lease, err := inKeyspace(t, name, members[1]).Grant(ctx, leaseSeconds)
+	watch := keyspaceClient(t, name, members[0]).Watch(ctx, "from-", clientv3.WithPrefix(), clientv3.WithRev(1))
+	lease, err := keyspaceClient(t, name, members[1]).Grant(ctx, leaseSeconds)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, m := range members {
 		key := "from-" + m.Name
-		if _, err := inKeyspace(t, name, m).Put(ctx, key, name, clientv3.WithLease(lease.ID)); err != nil {
+		if _, err := keyspaceClient(t, name, m).Put(ctx, key, name, clientv3.WithLease(lease.ID)); err != nil {
 			t.Fatal(err)
 		}
-		r, err := inKeyspace(t, name, members[(i+1)%len(members)]).Get(ctx, key)
+		r, err := keyspaceClient(t, name, members[(i+1)%len(members)]).Get(ctx, key)
 		if err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != name {
 			t.Fatalf("%s: the next member reads %v, %v", m.Name, r, err)
 		}
@@ -214,16 +214,16 @@ func restoreGroups(t *testing.T, members []*member.Member, want map[string]strin
 	m.Start()
 	m.WaitServing()
 	for name, is := range want {
-		if got := held(t, name, m); got != is {
+		if got := summarizeKeyspace(t, name, m); got != is {
 			t.Errorf("the restored keyspace %s has %s, want %s", name, got, is)
 		}
 	}
-	if all := groupsOf(t, m); len(all) != 1 || all[0].Keyspaces != int64(len(want)) {
+	if all := listGroups(t, m); len(all) != 1 || all[0].Keyspaces != int64(len(want)) {
 		t.Errorf("the restored cluster has the groups %v", all)
 	}
 	onGroups(t, m).want("Group 2 is ready", "add")
 	putInGroup(t, m, 2, "new", "create", "new")
-	if _, err := inKeyspace(t, "new", m).Put(member.Within(t, 10*time.Second), "k", "v"); err != nil {
+	if _, err := keyspaceClient(t, "new", m).Put(member.Within(t, 10*time.Second), "k", "v"); err != nil {
 		t.Error(err)
 	}
 }
@@ -248,7 +248,7 @@ func TestGroupCommandsWithUsers(t *testing.T) {
 	open.as("root:top").want("3      ", "list")
 	keyspaces := subcommands{t, []string{"keyspace", "--endpoints=" + m.ClientURL(), "--user=root:top"}}
 	keyspaces.want("is ready", "create", "tenant")
-	tenant := metastorepb.NewGroupsClient(inKeyspace(t, "tenant", m).ActiveConnection())
+	tenant := metastorepb.NewGroupsClient(keyspaceClient(t, "tenant", m).ActiveConnection())
 	ctx := member.Within(t, member.Patience)
 	_, added := tenant.Add(ctx, &metastorepb.GroupAddRequest{})
 	_, listed := tenant.List(ctx, &metastorepb.GroupListRequest{})

@@ -53,7 +53,7 @@ func (k *keyspaceSettings) register(fs *pflag.FlagSet) {
 }
 
 // fromFlags returns the settings whose flags were set on the command line.
-func (k *keyspaceSettings) given(fs *pflag.FlagSet) (*metastorepb.KeyspaceSettings, error) {
+func (k *keyspaceSettings) fromFlags(fs *pflag.FlagSet) (*metastorepb.KeyspaceSettings, error) {
 	s := &metastorepb.KeyspaceSettings{}
 	for name, n := range map[string]struct {
 		from *int64
@@ -68,7 +68,7 @@ func (k *keyspaceSettings) given(fs *pflag.FlagSet) (*metastorepb.KeyspaceSettin
 	if fs.Changed("history") {
 		seconds := int64(k.history / time.Second)
 		if seconds == 0 && k.history != 0 {
-			return nil, usage(fmt.Errorf("--history=%s is not valid: expected 0 or at least one second", k.history))
+			return nil, usageError(fmt.Errorf("--history=%s is not valid: expected 0 or at least one second", k.history))
 		}
 		s.HistorySeconds = &seconds
 	}
@@ -79,13 +79,13 @@ func (k *keyspaceSettings) given(fs *pflag.FlagSet) (*metastorepb.KeyspaceSettin
 	if k.clientCA != "" {
 		var err error
 		if s.ClientCa, err = os.ReadFile(k.clientCA); err != nil {
-			return nil, usage(fmt.Errorf("--client-ca: %w", err))
+			return nil, usageError(fmt.Errorf("--client-ca: %w", err))
 		}
 	}
 	return s, nil
 }
 
-func newKeyspace() *cobra.Command {
+func newKeyspaceCommand() *cobra.Command {
 	c := &connection{}
 	cmd := &cobra.Command{
 		Use: "keyspace", Short: "Manage keyspaces, the independent stores within a cluster", Long: keyspaceLong,
@@ -97,23 +97,23 @@ func newKeyspace() *cobra.Command {
 }
 
 // keyspaceRPCCommand returns a command that calls the Keyspaces service.
-func (c *connection) onKeyspaces(use, short string, args int, do func(context.Context, *cobra.Command, metastorepb.KeyspacesClient, []string) error) *cobra.Command {
-	return c.onService(use, short, args, func(ctx context.Context, cmd *cobra.Command, conn *grpc.ClientConn, args []string) error {
+func (c *connection) keyspaceRPCCommand(use, short string, args int, do func(context.Context, *cobra.Command, metastorepb.KeyspacesClient, []string) error) *cobra.Command {
+	return c.rpcCommand(use, short, args, func(ctx context.Context, cmd *cobra.Command, conn *grpc.ClientConn, args []string) error {
 		return do(ctx, cmd, metastorepb.NewKeyspacesClient(conn), args)
 	})
 }
 
 // rpcCommand returns a command that takes a fixed number of arguments and calls do with a gRPC connection.
-func (c *connection) onService(use, short string, args int, do func(context.Context, *cobra.Command, *grpc.ClientConn, []string) error) *cobra.Command {
+func (c *connection) rpcCommand(use, short string, args int, do func(context.Context, *cobra.Command, *grpc.ClientConn, []string) error) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short, Args: func(cmd *cobra.Command, given []string) error {
 			if len(given) != args {
-				return usage(fmt.Errorf("wrong number of arguments (%d); usage: %s", len(given), cmd.UseLine()))
+				return usageError(fmt.Errorf("wrong number of arguments (%d); usage: %s", len(given), cmd.UseLine()))
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.call(cmd, func(ctx context.Context, client *clientv3.Client) error {
+			return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
 				return do(ctx, cmd, client.ActiveConnection(), args)
 			})
 		},
@@ -122,9 +122,9 @@ func (c *connection) onService(use, short string, args int, do func(context.Cont
 
 func (c *connection) createKeyspace() *cobra.Command {
 	var k keyspaceSettings
-	cmd := c.onKeyspaces("create NAME", "Create an empty keyspace (after the first, members cannot be downgraded)", 1,
+	cmd := c.keyspaceRPCCommand("create NAME", "Create an empty keyspace (after the first, members cannot be downgraded)", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
-			settings, err := k.given(cmd.Flags())
+			settings, err := k.fromFlags(cmd.Flags())
 			if err != nil {
 				return err
 			}
@@ -141,9 +141,9 @@ func (c *connection) createKeyspace() *cobra.Command {
 
 func (c *connection) setKeyspace() *cobra.Command {
 	var k keyspaceSettings
-	cmd := c.onKeyspaces("set NAME", "Update the specified settings of a keyspace", 1,
+	cmd := c.keyspaceRPCCommand("set NAME", "Update the specified settings of a keyspace", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
-			settings, err := k.given(cmd.Flags())
+			settings, err := k.fromFlags(cmd.Flags())
 			if err != nil {
 				return err
 			}
@@ -159,7 +159,7 @@ func (c *connection) setKeyspace() *cobra.Command {
 
 func (c *connection) getKeyspace() *cobra.Command {
 	var asJSON bool
-	cmd := c.onKeyspaces("get NAME", "Show the settings and size of a keyspace", 1,
+	cmd := c.keyspaceRPCCommand("get NAME", "Show the settings and size of a keyspace", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			r, err := s.Get(ctx, &metastorepb.KeyspaceGetRequest{Name: args[0]})
 			if err != nil {
@@ -176,7 +176,7 @@ func (c *connection) getKeyspace() *cobra.Command {
 
 func (c *connection) listKeyspaces() *cobra.Command {
 	var asJSON, deleted bool
-	cmd := c.onKeyspaces("list", "List all keyspaces except the default keyspace", 0,
+	cmd := c.keyspaceRPCCommand("list", "List all keyspaces except the default keyspace", 0,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, _ []string) error {
 			r, err := s.List(ctx, &metastorepb.KeyspaceListRequest{Deleted: deleted, OmitClientCa: !asJSON})
 			if err != nil {
@@ -192,7 +192,7 @@ func (c *connection) listKeyspaces() *cobra.Command {
 			w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 			fmt.Fprintln(w, "NAME\tREVISION\tKEYS\tSIZE\tQUOTA\tWATCHERS\tALARMS") // Flush reports any write error
 			for _, k := range r.Keyspaces {
-				fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\t%d\t%s\n", k.Name, k.Revision, k.Keys, size(k.SizeBytes), size(k.QuotaBytes), k.Watchers, condition(k))
+				fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\t%d\t%s\n", k.Name, k.Revision, k.Keys, formatSize(k.SizeBytes), formatSize(k.QuotaBytes), k.Watchers, formatAlarms(k))
 			}
 			return w.Flush()
 		})
@@ -203,7 +203,7 @@ func (c *connection) listKeyspaces() *cobra.Command {
 
 func (c *connection) compactKeyspace() *cobra.Command {
 	var rev int64
-	cmd := c.onKeyspaces("compact NAME", "Compact the history of a keyspace", 1,
+	cmd := c.keyspaceRPCCommand("compact NAME", "Compact the history of a keyspace", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			r, err := s.Compact(ctx, &metastorepb.KeyspaceCompactRequest{Name: args[0], Revision: rev})
 			if err != nil {
@@ -217,7 +217,7 @@ func (c *connection) compactKeyspace() *cobra.Command {
 }
 
 func (c *connection) disarmKeyspace() *cobra.Command {
-	return c.onKeyspaces("disarm NAME", "Disarm the alarms of a keyspace", 1,
+	return c.keyspaceRPCCommand("disarm NAME", "Disarm the alarms of a keyspace", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			if _, err := s.Disarm(ctx, &metastorepb.KeyspaceDisarmRequest{Name: args[0]}); err != nil {
 				return err
@@ -228,11 +228,11 @@ func (c *connection) disarmKeyspace() *cobra.Command {
 }
 
 func (c *connection) moveKeyspace() *cobra.Command {
-	return withoutTimeout(c, c.onKeyspaces("move NAME GROUP", "Move a keyspace to another Raft group while it stays online", 2,
+	return withoutTimeout(c, c.keyspaceRPCCommand("move NAME GROUP", "Move a keyspace to another Raft group while it stays online", 2,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			group, err := strconv.ParseUint(args[1], 10, 32)
 			if err != nil || group == 0 {
-				return usage(fmt.Errorf("group %q is not valid: expected a group number from \"metastore group list\"", args[1]))
+				return usageError(fmt.Errorf("group %q is not valid: expected a group number from \"metastore group list\"", args[1]))
 			}
 			r, err := s.Move(ctx, &metastorepb.KeyspaceMoveRequest{Name: args[0], Group: uint32(group)})
 			if err != nil {
@@ -282,7 +282,7 @@ func withoutTimeout(c *connection, cmd *cobra.Command) *cobra.Command {
 
 // withConfirmation makes a command ask for confirmation before it runs. consequence is a format string with
 // %s for the keyspace name.
-func asksFirst(cmd *cobra.Command, consequence string) *cobra.Command {
+func withConfirmation(cmd *cobra.Command, consequence string) *cobra.Command {
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		return confirm(cmd, fmt.Sprintf(consequence, args[0]), args[0])
 	}
@@ -319,28 +319,28 @@ func printKeyspace(out io.Writer, k *metastorepb.Keyspace) error {
 		{"Revision", fmt.Sprint(k.Revision)},
 		{"Compacted to", fmt.Sprint(max(k.CompactRevision, 0))},
 		{"Keys", fmt.Sprint(k.Keys)},
-		{"Size", size(k.SizeBytes)},
-		{"Quota", size(k.QuotaBytes)},
-		{"Requests per second", limit(s.GetRequestsPerSecond())},
-		{"Watchers", fmt.Sprintf("%d on this member, limit %s", k.Watchers, limit(s.GetWatchers()))},
+		{"Size", formatSize(k.SizeBytes)},
+		{"Quota", formatSize(k.QuotaBytes)},
+		{"Requests per second", formatLimit(s.GetRequestsPerSecond())},
+		{"Watchers", fmt.Sprintf("%d on this member, limit %s", k.Watchers, formatLimit(s.GetWatchers()))},
 		{"Leases", fmt.Sprint(k.Leases)},
-		{"History", history(s.GetHistorySeconds())},
+		{"History", formatHistory(s.GetHistorySeconds())},
 		{"Client CA", ca},
-		{"Alarms", condition(k)},
+		{"Alarms", formatAlarms(k)},
 	} {
 		fmt.Fprintf(w, "%s:\t%s\n", line[0], line[1]) // Flush reports any write error
 	}
 	return w.Flush()
 }
 
-func size(bytes int64) string {
+func formatSize(bytes int64) string {
 	if bytes < 0 {
 		return "no limit"
 	}
 	return humanize.IBytes(uint64(bytes))
 }
 
-func limit(n int64) string {
+func formatLimit(n int64) string {
 	switch {
 	case n == 0:
 		return "default"
@@ -350,7 +350,7 @@ func limit(n int64) string {
 	return fmt.Sprint(n)
 }
 
-func history(seconds int64) string {
+func formatHistory(seconds int64) string {
 	switch {
 	case seconds == 0:
 		return "default"
@@ -360,7 +360,7 @@ func history(seconds int64) string {
 	return (time.Duration(seconds) * time.Second).String()
 }
 
-func condition(k *metastorepb.Keyspace) string {
+func formatAlarms(k *metastorepb.Keyspace) string {
 	switch {
 	case k.Importing:
 		return "being imported"

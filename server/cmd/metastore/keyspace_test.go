@@ -26,7 +26,7 @@ import (
 const testDomain = "stores.test"
 
 // tenantClient returns a client that connects under a keyspace's host name.
-func tenant(t *testing.T, m *member.Member, name string) *clientv3.Client {
+func tenantClient(t *testing.T, m *member.Member, name string) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{"http://" + name + "." + testDomain + ":2379"}, Logger: zap.NewNop(),
@@ -46,7 +46,7 @@ func tenant(t *testing.T, m *member.Member, name string) *clientv3.Client {
 type subcommands struct {
 	t *testing.T
 	// baseArgs holds the command and the flags for every call.
-	always []string
+	baseArgs []string
 }
 
 // run executes a subcommand in this process, which is much cheaper than starting another one. These
@@ -54,8 +54,8 @@ type subcommands struct {
 func (k subcommands) run(args ...string) (stdout, stderr string, code int) {
 	var out, errs strings.Builder
 	root := &cobra.Command{Use: "metastore", SilenceUsage: true}
-	root.AddCommand(newKeyspace(), newGroup())
-	root.SetArgs(slices.Concat(k.always, args))
+	root.AddCommand(newKeyspaceCommand(), newGroupCommand())
+	root.SetArgs(slices.Concat(k.baseArgs, args))
 	root.SetIn(strings.NewReader(""))
 	root.SetOut(&out)
 	root.SetErr(&errs)
@@ -71,20 +71,20 @@ func (k subcommands) run(args ...string) (stdout, stderr string, code int) {
 func (k subcommands) want(text string, args ...string) {
 	k.t.Helper()
 	if out, errs, code := k.run(args...); code != 0 || !strings.Contains(out, text) {
-		k.t.Errorf("%s %s ends with %d and prints %q%q, want %q", k.always[0], strings.Join(args, " "), code, out, errs, text)
+		k.t.Errorf("%s %s ends with %d and prints %q%q, want %q", k.baseArgs[0], strings.Join(args, " "), code, out, errs, text)
 	}
 }
 
 func (k subcommands) refuse(code int, text string, args ...string) {
 	k.t.Helper()
 	if out, errs, got := k.run(args...); got != code || !strings.Contains(errs, text) {
-		k.t.Errorf("%s %s ends with %d and prints %q%q, want %d and %q", k.always[0], strings.Join(args, " "), got, out, errs, code, text)
+		k.t.Errorf("%s %s ends with %d and prints %q%q, want %d and %q", k.baseArgs[0], strings.Join(args, " "), got, out, errs, code, text)
 	}
 }
 
 // as returns a copy of k that authenticates as user.
 func (k subcommands) as(user string) subcommands {
-	return subcommands{k.t, append(slices.Clone(k.always), "--user="+user)}
+	return subcommands{k.t, append(slices.Clone(k.baseArgs), "--user="+user)}
 }
 
 // An etcd snapshot can be imported into a keyspace and exported again, with all its revisions, users and
@@ -125,7 +125,7 @@ func TestKeyspaceOfAnEtcd(t *testing.T) {
 		wantStatus(t, out)
 		back := restoreEtcd(t, out, 0)
 		ctx := member.Within(t, time.Minute) // the earlier context may have expired while this subtest waited to run
-		for name, c := range map[string]*clientv3.Client{"the keyspace": tenant(t, m, "moved"), "the etcd that was restored from it": back.client3} {
+		for name, c := range map[string]*clientv3.Client{"the keyspace": tenantClient(t, m, "moved"), "the etcd that was restored from it": back.client3} {
 			hash, err := c.HashKV(ctx, c.Endpoints()[0], want.Header.Revision)
 			if err != nil || hash.Hash != want.Hash {
 				t.Errorf("%s has the hash %v, want %v: %v", name, hash, want, err)
@@ -194,7 +194,7 @@ func TestUndeleteCommands(t *testing.T) {
 	m.WaitServing()
 	k := subcommands{t, []string{"keyspace", "--endpoints=http://" + m.ClientAddr}}
 	k.want("is ready", "create", "a")
-	if _, err := tenant(t, m, "a").Put(member.Within(t, time.Minute), "k", "v"); err != nil {
+	if _, err := tenantClient(t, m, "a").Put(member.Within(t, time.Minute), "k", "v"); err != nil {
 		t.Fatal(err)
 	}
 	k.want("run: metastore keyspace undelete a\n", "delete", "a")
@@ -206,7 +206,7 @@ func TestUndeleteCommands(t *testing.T) {
 	k.refuse(1, `soft-deleted keyspace "b" not found`, "undelete", "b")
 	k.refuse(1, `soft-deleted keyspace "a" not found`, "undelete", "a", "--id=7")
 	k.want("Keyspace b is undeleted.", "undelete", "a", "--as=b")
-	if r, err := tenant(t, m, "b").Get(member.Within(t, time.Minute), "k"); err != nil || r.Count != 1 {
+	if r, err := tenantClient(t, m, "b").Get(member.Within(t, time.Minute), "k"); err != nil || r.Count != 1 {
 		t.Errorf("it has %v, %v", r, err)
 	}
 	k.want("is deleted", "delete", "b")
@@ -216,16 +216,16 @@ func TestUndeleteCommands(t *testing.T) {
 }
 
 // The warning before a permanent deletion explains why it is permanent.
-func TestConsequenceOfDelete(t *testing.T) {
+func TestDeleteWarning(t *testing.T) {
 	for _, c := range []struct {
-		now, comesBack bool
-		want, not      string
+		now, recoverable bool
+		want, not        string
 	}{
 		{false, true, "can be undeleted for one day", "upgrade"},
 		{false, false, "metastore upgrade finish", "will be rejected"},
 		{true, false, "cannot be undeleted", "upgrade"},
 	} {
-		if got := consequenceOfDelete("a", c.now, c.comesBack); !strings.Contains(got, c.want) || strings.Contains(got, c.not) {
+		if got := deleteWarning("a", c.now, c.recoverable); !strings.Contains(got, c.want) || strings.Contains(got, c.not) {
 			t.Errorf("%+v: %s", c, got)
 		}
 	}

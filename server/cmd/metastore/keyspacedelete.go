@@ -17,7 +17,7 @@ import (
 func (c *connection) deleteKeyspace() *cobra.Command {
 	var now bool
 	var id uint32
-	cmd := c.onKeyspaces("delete NAME", "Delete a keyspace (it can be undeleted for one day)", 1,
+	cmd := c.keyspaceRPCCommand("delete NAME", "Delete a keyspace (it can be undeleted for one day)", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			r, err := s.Delete(ctx, &metastorepb.KeyspaceDeleteRequest{Name: args[0], Now: now, Id: id})
 			if err != nil {
@@ -26,7 +26,7 @@ func (c *connection) deleteKeyspace() *cobra.Command {
 			text := fmt.Sprintf("Keyspace %s is deleted.\n", args[0])
 			switch {
 			case r.KeptUntil != 0:
-				text += fmt.Sprintf("To recover it before %s, run: metastore keyspace undelete %s\n", clock(r.KeptUntil), args[0])
+				text += fmt.Sprintf("To recover it before %s, run: metastore keyspace undelete %s\n", formatLocalTime(r.KeptUntil), args[0])
 			case !now:
 				text += "It cannot be undeleted, because its import was incomplete or the cluster still needs \"metastore upgrade finish\".\n"
 			}
@@ -40,25 +40,25 @@ func (c *connection) deleteKeyspace() *cobra.Command {
 		if !isTerminal(cmd) {
 			return nil
 		}
-		comesBack := false
+		recoverable := false
 		if !now {
-			err := c.call(cmd, func(ctx context.Context, client *clientv3.Client) error {
+			err := c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
 				s, err := metastorepb.NewUpgradesClient(client.ActiveConnection()).Status(ctx, &metastorepb.UpgradeStatusRequest{})
-				comesBack = err == nil && s.Level >= uint32(state.RetiringLevel)
+				recoverable = err == nil && s.Level >= uint32(state.SoftDeleteLevel)
 				return err
 			})
 			if err != nil {
 				return err
 			}
 		}
-		return confirm(cmd, consequenceOfDelete(args[0], now, comesBack), args[0])
+		return confirm(cmd, deleteWarning(args[0], now, recoverable), args[0])
 	}
 	return cmd
 }
 
 // deleteWarning returns the warning shown before a keyspace is deleted.
-func consequenceOfDelete(name string, now, comesBack bool) string {
-	if comesBack {
+func deleteWarning(name string, now, recoverable bool) string {
+	if recoverable {
 		return fmt.Sprintf("Clients of keyspace %s will be rejected. The keyspace can be undeleted for one day, and is then purged.", name)
 	}
 	text := fmt.Sprintf("Keyspace %s and all its data will be purged immediately and cannot be undeleted.", name)
@@ -71,7 +71,7 @@ func consequenceOfDelete(name string, now, comesBack bool) string {
 func (c *connection) undeleteKeyspace() *cobra.Command {
 	var as string
 	var id uint32
-	cmd := c.onKeyspaces("undelete NAME", "Recover a soft-deleted keyspace with all its data", 1,
+	cmd := c.keyspaceRPCCommand("undelete NAME", "Recover a soft-deleted keyspace with all its data", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			r, err := s.Undelete(ctx, &metastorepb.KeyspaceUndeleteRequest{Name: args[0], Id: id, NewName: as})
 			if err != nil {
@@ -92,10 +92,12 @@ func printDeleted(out io.Writer, all []*metastorepb.DeletedKeyspace, asJSON bool
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "NAME\tID\tSIZE\tDELETED\tKEPT UNTIL") // Flush reports any write error
 	for _, k := range all {
-		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\n", k.Name, k.Id, size(k.SizeBytes), clock(k.DeletedAt), clock(k.KeptUntil))
+		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\n", k.Name, k.Id, formatSize(k.SizeBytes), formatLocalTime(k.DeletedAt), formatLocalTime(k.KeptUntil))
 	}
 	return w.Flush()
 }
 
 // formatLocalTime formats a Unix time in the local time zone.
-func clock(unixSeconds int64) string { return time.Unix(unixSeconds, 0).Format("2006-01-02 15:04 MST") }
+func formatLocalTime(unixSeconds int64) string {
+	return time.Unix(unixSeconds, 0).Format("2006-01-02 15:04 MST")
+}

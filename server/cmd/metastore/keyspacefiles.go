@@ -20,9 +20,9 @@ import (
 func (c *connection) importKeyspace() *cobra.Command {
 	var k keyspaceSettings
 	var skipHash bool
-	cmd := c.onKeyspaces("import NAME FILE", "Create a keyspace from an etcd or MetaStore snapshot file", 2,
+	cmd := c.keyspaceRPCCommand("import NAME FILE", "Create a keyspace from an etcd or MetaStore snapshot file", 2,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
-			settings, err := k.given(cmd.Flags())
+			settings, err := k.fromFlags(cmd.Flags())
 			if err != nil {
 				return err
 			}
@@ -39,12 +39,12 @@ func registerSkipHash(fs *pflag.FlagSet, skip *bool) {
 
 func (c *connection) restoreKeyspace() *cobra.Command {
 	var skipHash bool
-	cmd := c.onKeyspaces("restore NAME FILE", "Replace the contents of a keyspace with a snapshot file", 2,
+	cmd := c.keyspaceRPCCommand("restore NAME FILE", "Replace the contents of a keyspace with a snapshot file", 2,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			return upload(ctx, cmd.OutOrStdout(), s, args[1], &metastorepb.KeyspaceImportRequest{Name: args[0], Restore: true, SkipHashCheck: skipHash})
 		})
 	registerSkipHash(cmd.Flags(), &skipHash)
-	return withoutTimeout(c, asksFirst(cmd, "All current data in keyspace %s will be replaced."))
+	return withoutTimeout(c, withConfirmation(cmd, "All current data in keyspace %s will be replaced."))
 }
 
 // upload streams a snapshot file to the Import RPC and prints the result. r is the first request of the
@@ -52,7 +52,7 @@ func (c *connection) restoreKeyspace() *cobra.Command {
 func upload(ctx context.Context, out io.Writer, s metastorepb.KeyspacesClient, path string, r *metastorepb.KeyspaceImportRequest) error {
 	f, err := etcdsnap.OpenSource(path)
 	if err != nil {
-		return usage(err)
+		return usageError(err)
 	}
 	defer func() { _ = f.Close() }() // read-only
 	done, err := backup.Upload(ctx, s, f, r)
@@ -67,11 +67,11 @@ func upload(ctx context.Context, out io.Writer, s metastorepb.KeyspacesClient, p
 }
 
 func (c *connection) exportKeyspace() *cobra.Command {
-	return withoutTimeout(c, c.onKeyspaces("export NAME FILE", "Export a keyspace to a snapshot file that etcd's tools can restore", 2,
+	return withoutTimeout(c, c.keyspaceRPCCommand("export NAME FILE", "Export a keyspace to a snapshot file that etcd's tools can restore", 2,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) (err error) {
 			f, err := os.CreateTemp(filepath.Dir(args[1]), filepath.Base(args[1])+".part-*")
 			if err != nil {
-				return usage(err)
+				return usageError(err)
 			}
 			defer func() {
 				if err != nil {
@@ -79,7 +79,7 @@ func (c *connection) exportKeyspace() *cobra.Command {
 				}
 			}()
 			stream, err := s.Export(ctx, &metastorepb.KeyspaceExportRequest{Name: args[0]})
-			w := disk.SteadyWriter{File: f}
+			w := disk.SyncingWriter{File: f}
 			for err == nil {
 				var r *metastorepb.KeyspaceExportResponse
 				if r, err = stream.Recv(); err == nil {

@@ -120,13 +120,13 @@ func TestLastLineArrives(t *testing.T) {
 	if last := lines[len(lines)-1]; !strings.HasPrefix(last, "metastore: the data dir") {
 		t.Errorf("the last line is %q", last)
 	}
-	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != exit.Foreign {
+	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != exit.WrongDataDir {
 		t.Errorf("it ended with %v", err)
 	}
 }
 
 // A member keeps running when the reader of its log exits.
-func TestLogReaderEnds(t *testing.T) {
+func TestLogReaderExits(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m", config.EngineMemory)
 	r, w, err := os.Pipe()

@@ -42,7 +42,7 @@ func run(args []string) int {
 	if err == nil {
 		return 0
 	}
-	logging.WriteExitMessage("metastore: " + disk.ExplainDenied(err).Error() + "\n")
+	logging.WriteExitMessage("metastore: " + disk.ExplainPermissionError(err).Error() + "\n")
 	var coded *exit.Error
 	if errors.As(err, &coded) {
 		return coded.Code
@@ -51,18 +51,18 @@ func run(args []string) int {
 }
 
 func execute(args []string) error {
-	root := newRoot()
+	root := newRootCommand()
 	if len(args) > 0 && strings.HasPrefix(args[0], "-") {
 		args = serverflags.NormalizeDashes(root.Flags(), args)
 		if err := serverflags.CheckRemovedFlags(root.Flags(), args); err != nil {
-			return usage(err)
+			return usageError(err)
 		}
 	}
 	root.SetArgs(args)
 	return root.ExecuteContext(context.Background())
 }
 
-func newRoot() *cobra.Command {
+func newRootCommand() *cobra.Command {
 	var f serverflags.Flags
 	root := &cobra.Command{
 		Use:           "metastore",
@@ -75,17 +75,17 @@ func newRoot() *cobra.Command {
 	}
 	root.SetVersionTemplate(versionText())
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return usage(fmt.Errorf("%w; see %s --help for the available flags", err, cmd.CommandPath()))
+		return usageError(fmt.Errorf("%w; see %s --help for the available flags", err, cmd.CommandPath()))
 	})
 	root.Args = func(_ *cobra.Command, args []string) error {
 		if len(args) == 0 {
 			return nil
 		}
-		return usage(fmt.Errorf("%q is not a valid command line argument; see metastore --help for commands and flags, or use "+
+		return usageError(fmt.Errorf("%q is not a valid command line argument; see metastore --help for commands and flags, or use "+
 			"metastore ctl for etcdctl commands", args[0]))
 	}
 	f.Register(root.Flags())
-	root.AddCommand(newCtl(), newSnapshot(), newBackup(), newCheck(), newUpgrade(), newKeyspace(), newGroup(), newDashboard(), newGRPCProxy(), newGateway(), newBench(), &cobra.Command{
+	root.AddCommand(newCtlCommand(), newSnapshotCommand(), newBackupCommand(), newCheckCommand(), newUpgradeCommand(), newKeyspaceCommand(), newGroupCommand(), newDashboardCommand(), newGRPCProxyCommand(), newGatewayCommand(), newBenchCommand(), &cobra.Command{
 		Use: "version", Short: "Print version information", Args: cobra.NoArgs,
 		Run: func(cmd *cobra.Command, _ []string) { fmt.Fprint(cmd.OutOrStdout(), versionText()) },
 	})
@@ -94,11 +94,11 @@ func newRoot() *cobra.Command {
 
 func versionText() string {
 	return fmt.Sprintf("etcd Version: %s\nMetaStore Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s/%s\nRocksDB Version: %s\n",
-		rpc.EtcdVersion, rpc.Version, commit(), runtime.Version(), runtime.GOOS, runtime.GOARCH, rocksdb.Version())
+		rpc.EtcdVersion, rpc.Version, gitCommit(), runtime.Version(), runtime.GOOS, runtime.GOARCH, rocksdb.Version())
 }
 
 // gitCommit returns the commit that the binary was built from, if the build recorded it.
-func commit() string {
+func gitCommit() string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, s := range info.Settings {
 			if s.Key == "vcs.revision" {
@@ -115,7 +115,7 @@ func serve(cmd *cobra.Command, f *serverflags.Flags) (err error) {
 	if coded := new(*exit.Error); errors.As(err, coded) {
 		return err
 	} else if err != nil {
-		return usage(err)
+		return usageError(err)
 	}
 	c.MemoryBytes = limitMemory(&c)
 	started, stopPacing := goheap.Tune(c.MemoryBytes)
@@ -132,10 +132,10 @@ func serve(cmd *cobra.Command, f *serverflags.Flags) (err error) {
 	if err != nil {
 		return err
 	}
-	defer processors.Follow()() // only after startup, which sizes some limits by the number of CPUs
+	defer processors.AutoTune()() // only after startup, which sizes some limits by the number of CPUs
 	var notifying sync.WaitGroup
 	notifying.Go(func() {
-		tellSystemd(ctx, n.Ready(), c.Logger)
+		notifySystemd(ctx, n.Ready(), c.Logger)
 		started()
 	})
 	failure := n.Wait(ctx)

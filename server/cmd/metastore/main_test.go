@@ -25,13 +25,13 @@ const shortRetries = "METASTORE_TEST_SHORT_RETRIES"
 func TestMain(m *testing.M) {
 	if os.Getenv(asServer) != "" {
 		if os.Getenv(inBackground) == "" {
-			makeWay = func() error { return nil }
+			lowerPriority = func() error { return nil }
 		}
 		if os.Getenv(shortRetries) != "" {
 			minio.DefaultRetryCap = 100 * time.Millisecond
 		}
 		useTestDNS()
-		firstProcess = os.Getenv(inContainerOf)
+		initProcessDir = os.Getenv(inContainerOf)
 		os.Exit(run(os.Args[1:]))
 	}
 	if os.Getenv(asEtcdctl) != "" {

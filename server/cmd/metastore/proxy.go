@@ -21,7 +21,7 @@ import (
 const defaultProxyAddr = "127.0.0.1:23790"
 
 // newGRPCProxyCommand returns the equivalent of etcd's grpc-proxy command.
-func newGRPCProxy() *cobra.Command {
+func newGRPCProxyCommand() *cobra.Command {
 	group := &cobra.Command{Use: "grpc-proxy <subcommand>", Short: "Run a gRPC proxy for the etcd API", Args: cobra.NoArgs}
 	var p proxy.GRPC
 	var debug bool
@@ -33,7 +33,7 @@ func newGRPCProxy() *cobra.Command {
 				level = "debug"
 			}
 			return runProxy(level, func(ctx context.Context, lg *zap.Logger, serving func()) error {
-				p.Serving = serving
+				p.OnServing = serving
 				return p.Run(ctx, lg)
 			})
 		},
@@ -99,14 +99,14 @@ func registerEndpoints(fs *pflag.FlagSet, d *proxy.Discovery, endpoints *[]strin
 }
 
 // newGatewayCommand returns the equivalent of etcd's gateway command.
-func newGateway() *cobra.Command {
+func newGatewayCommand() *cobra.Command {
 	group := &cobra.Command{Use: "gateway <subcommand>", Short: "Run a TCP proxy that forwards connections to the members", Args: cobra.NoArgs}
 	var g proxy.Gateway
 	start := &cobra.Command{
 		Use: "start", Short: "Start the gateway", Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			return runProxy(logging.DefaultLevel, func(ctx context.Context, lg *zap.Logger, serving func()) error {
-				g.Serving = serving
+				g.OnServing = serving
 				return g.Run(ctx, lg)
 			})
 		},
@@ -134,5 +134,5 @@ func runProxy(level string, run func(ctx context.Context, lg *zap.Logger, servin
 	defer stop()
 	ready := make(chan struct{})
 	close(ready)
-	return run(ctx, l.Zap, func() { tellSystemd(ctx, ready, l.Slog) })
+	return run(ctx, l.Zap, func() { notifySystemd(ctx, ready, l.Slog) })
 }

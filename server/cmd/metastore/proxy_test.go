@@ -84,7 +84,7 @@ func TestProxies(t *testing.T) {
 	}
 }
 
-func TestProxyRefusals(t *testing.T) {
+func TestProxyInvalidFlags(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ args, want string }{
 		{"grpc-proxy start --resolver-prefix=x", "invalid --resolver-ttl=0"},

@@ -21,7 +21,7 @@ import (
 
 // recordedEtcd holds the responses of an older etcd version whose snapshot is in testdata. "make
 // etcd-snapshots" records both.
-type recorded struct {
+type recordedEtcd struct {
 	Version   string
 	Revisions []struct {
 		Revision, CompactRevision int64
@@ -49,7 +49,7 @@ func TestRecordedSnapshotsRestore(t *testing.T) {
 	for _, packed := range files {
 		name := strings.TrimSuffix(packed, ".db.gz")
 		t.Run(filepath.Base(name), func(t *testing.T) {
-			var want recorded
+			var want recordedEtcd
 			b, err := os.ReadFile(name + ".json")
 			if err := errors.Join(err, json.Unmarshal(b, &want)); err != nil {
 				t.Fatal(err)
@@ -103,7 +103,7 @@ func unpack(t *testing.T, packed string) string {
 	return file
 }
 
-func (want *recorded) compare(t *testing.T, c *clientv3.Client) {
+func (want *recordedEtcd) compare(t *testing.T, c *clientv3.Client) {
 	t.Helper()
 	ctx := member.Within(t, time.Minute)
 	for _, w := range want.Revisions {

@@ -14,7 +14,7 @@ import (
 const withoutRoots = "METASTORE_TEST_WITHOUT_ROOTS"
 
 // The container image has no CA certificates other than those built into the binary.
-func TestPublicAuthoritiesAreKnownWithoutTheSystems(t *testing.T) {
+func TestFallbackRootCAs(t *testing.T) {
 	if os.Getenv(withoutRoots) == "" {
 		nothing := filepath.Join(t.TempDir(), "nothing")
 		cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")

@@ -125,7 +125,7 @@ func (f *filler) users() {
 }
 
 // responses holds everything that a store returns about a dataset.
-type answers struct {
+type responses struct {
 	keys   []*clientv3.GetResponse    // at the revisions of the dataset
 	events []*clientv3.Event          // since the compaction
 	hashes []*clientv3.HashKVResponse // for the revisions in dataset.hashes
@@ -133,12 +133,12 @@ type answers struct {
 	users  []string
 }
 
-func ask(t *testing.T, c *clientv3.Client, d dataset) (a answers) {
+func collectResponses(t *testing.T, c *clientv3.Client, d dataset) (a responses) {
 	t.Helper()
 	for _, rev := range d.revs {
 		a.keys = append(a.keys, rangeAll(t, c, rev))
 	}
-	a.events = eventsOf(t, c, d.revs[0]+1, d.revs[len(d.revs)-1])
+	a.events = watchEvents(t, c, d.revs[0]+1, d.revs[len(d.revs)-1])
 	ctx := member.Within(t, time.Minute)
 	for _, rev := range d.hashes {
 		h, err := c.HashKV(ctx, c.Endpoints()[0], rev)
@@ -161,9 +161,9 @@ func ask(t *testing.T, c *clientv3.Client, d dataset) (a answers) {
 
 // wantSame compares a store's responses with those of another store: keys at revisions, events since the
 // compaction, hashes, leases with their keys, users and roles.
-func wantSame(t *testing.T, c *clientv3.Client, want answers, d dataset) {
+func wantSame(t *testing.T, c *clientv3.Client, want responses, d dataset) {
 	t.Helper()
-	got := ask(t, c, d)
+	got := collectResponses(t, c, d)
 	for i, rev := range d.revs {
 		g, w := got.keys[i], want.keys[i]
 		if g.Count != w.Count || len(w.Kvs) < d.keys*9/10 || g.Header.Revision < rev || !slices.EqualFunc(g.Kvs, w.Kvs, sameKV) {
@@ -217,7 +217,7 @@ func rangeAll(t *testing.T, c *clientv3.Client, rev int64) *clientv3.GetResponse
 }
 
 // watchEvents returns all events between two revisions.
-func eventsOf(t *testing.T, c *clientv3.Client, from, to int64) (events []*clientv3.Event) {
+func watchEvents(t *testing.T, c *clientv3.Client, from, to int64) (events []*clientv3.Event) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -325,7 +325,7 @@ func testSnapshotStartsEtcd(t *testing.T, keys int) {
 		etcd := restoreEtcd(t, file, 0)
 		now := rangeAll(t, etcd.client3, 0).Header.Revision
 		d.revs, d.hashes = append(d.revs, now), append(d.hashes, now)
-		wantSame(t, etcd.client3, ask(t, c, d), d)
+		wantSame(t, etcd.client3, collectResponses(t, c, d), d)
 		ctx := member.Within(t, time.Minute)
 		if r, err := etcd.client3.Put(ctx, "new", "v"); err != nil || r.Header.Revision != now+1 {
 			t.Errorf("a put after the restore: %v, %v", r, err)
@@ -344,7 +344,7 @@ func TestSoakSnapshotOfEtcdRestores(t *testing.T) {
 	d := fill(t, etcd.client3, soakRoundTripKeys)
 	file := save(t, etcd.client3)
 	wantStatus(t, file)
-	want := ask(t, etcd.client3, d)
+	want := collectResponses(t, etcd.client3, d)
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		members := restoreCluster(t, engine, file)
 		wantSame(t, member.Connect(t, members[1]), want, d)
@@ -370,7 +370,7 @@ func wantBumped(t *testing.T, file string, before []*mvccpb.KeyValue, d dataset)
 	etcd := restoreEtcd(t, file, bump)
 	newest := d.revs[len(d.revs)-1] + bump
 	d.revs, d.hashes = []int64{newest}, []int64{newest}
-	want := ask(t, etcd.client3, d)
+	want := collectResponses(t, etcd.client3, d)
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		m := member.New(t, "m0", engine)
 		restore(m, file, "--bump-revision", fmt.Sprint(bump), "--mark-compacted")

@@ -22,7 +22,7 @@ type s3Rule func(r *http.Request) (status int, code string)
 
 // startProxy starts a proxy in front of the object store that rejects requests according to a rule, which the
 // server itself cannot do.
-func (s *s3Server) startFront(rule s3Rule) (address string) {
+func (s *s3Server) startProxy(rule s3Rule) (address string) {
 	s.t.Helper()
 	pair, err := tls.LoadX509KeyPair(filepath.Join(s.certs, "s3.pem"), filepath.Join(s.certs, "s3.key"))
 	if err != nil {
@@ -38,10 +38,10 @@ func (s *s3Server) startFront(rule s3Rule) (address string) {
 	front := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		status, code := rule(r)
 		if code == cutShort {
-			w = &cutting{ResponseWriter: w, left: 200}
+			w = &truncatingWriter{ResponseWriter: w, left: 200}
 		}
 		if code == hideMissing {
-			w = hiding{w}
+			w = hideMissingWriter{w}
 		}
 		if status == 0 {
 			behind.ServeHTTP(w, r)
@@ -62,12 +62,12 @@ func (s *s3Server) startFront(rule s3Rule) (address string) {
 const cutShort = "cut short"
 
 // truncatingWriter closes the connection after a number of bytes.
-type cutting struct {
+type truncatingWriter struct {
 	http.ResponseWriter
 	left int
 }
 
-func (c *cutting) Write(p []byte) (int, error) {
+func (c *truncatingWriter) Write(p []byte) (int, error) {
 	n, err := c.ResponseWriter.Write(p[:min(len(p), c.left)])
 	if c.left -= n; c.left == 0 {
 		_ = http.NewResponseController(c.ResponseWriter).Flush() // the client may have disconnected
@@ -79,9 +79,9 @@ func (c *cutting) Write(p []byte) (int, error) {
 // hideMissing, as a code with status 0, turns a 404 response into a 403.
 const hideMissing = "hide missing"
 
-type hiding struct{ http.ResponseWriter }
+type hideMissingWriter struct{ http.ResponseWriter }
 
-func (h hiding) WriteHeader(status int) {
+func (h hideMissingWriter) WriteHeader(status int) {
 	if status == http.StatusNotFound {
 		status = http.StatusForbidden
 	}
@@ -89,7 +89,7 @@ func (h hiding) WriteHeader(status int) {
 }
 
 // truncateDownloads interrupts every download of a snapshot.
-func shaky(r *http.Request) (int, string) {
+func truncateDownloads(r *http.Request) (int, string) {
 	if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/snapshot.db") {
 		return 0, cutShort
 	}
@@ -117,7 +117,7 @@ func busyFor(d time.Duration) s3Rule {
 }
 
 // objectLockRule imitates a bucket with a default object lock.
-func locked(r *http.Request) (int, string) {
+func objectLockRule(r *http.Request) (int, string) {
 	if r.Method == http.MethodPut && r.Header.Get("Content-Md5") == "" {
 		return http.StatusBadRequest, "InvalidRequest"
 	}
@@ -143,13 +143,13 @@ func usualPolicy(r *http.Request) (int, string) {
 func TestBackupS3Rules(t *testing.T) {
 	s := startS3(t)
 	s.use()
-	m := startAlone(t)
+	m := startSingleMember(t)
 	for _, tc := range []struct {
 		name string
 		rule s3Rule
-	}{{"busy", busyFor(3 * time.Second)}, {"locked", locked}, {"usual policy", usualPolicy}, {"shaky", shaky}} {
+	}{{"busy", busyFor(3 * time.Second)}, {"locked", objectLockRule}, {"usual policy", usualPolicy}, {"shaky", truncateDownloads}} {
 		t.Run(tc.name, func(t *testing.T) {
-			with := s.args(s.startFront(tc.rule))
+			with := s.args(s.startProxy(tc.rule))
 			mustBackup(t, append([]string{"take", "b", "--to", "s3://backups/metastore", "--endpoints", endpointsOf(m), "--verify=checksum"}, with...)...)
 			if _, errs, code := command(t, append([]string{"backup", "list", "--from", "s3://backups/metastore"}, with...)...); code != 0 {
 				t.Errorf("list ends with %d: %s", code, errs)

@@ -18,7 +18,7 @@ import (
 )
 
 // newSnapshotCommand returns the equivalent of etcdutl's snapshot command.
-func newSnapshot() *cobra.Command {
+func newSnapshotCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "snapshot",
 		Short: "Inspect or restore an etcd or MetaStore snapshot file",
@@ -26,21 +26,21 @@ func newSnapshot() *cobra.Command {
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	c.PersistentFlags().StringP("write-out", "w", "simple", "Output format of the status command: "+strings.Join(statusFormats, ", ")+".")
-	c.AddCommand(newSnapshotRestore(), newSnapshotStatus())
+	c.AddCommand(newSnapshotRestoreCommand(), newSnapshotStatusCommand())
 	return c
 }
 
 // requireOneFile is a cobra argument validator that requires exactly one snapshot file.
-func oneFile(_ *cobra.Command, args []string) error {
+func requireOneFile(_ *cobra.Command, args []string) error {
 	if len(args) == 1 {
 		return nil
 	}
-	return usage(fmt.Errorf("expected one argument, the snapshot file, but got %d", len(args)))
+	return usageError(fmt.Errorf("expected one argument, the snapshot file, but got %d", len(args)))
 }
 
-func usage(err error) error { return &exit.Error{Code: exit.Usage, Err: err} }
+func usageError(err error) error { return &exit.Error{Code: exit.Usage, Err: err} }
 
-func newSnapshotRestore() *cobra.Command {
+func newSnapshotRestoreCommand() *cobra.Command {
 	c := config.Default()
 	var o storage.RestoreOptions
 	var peerURLs, level string
@@ -48,7 +48,7 @@ func newSnapshotRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore FILE --data-dir DIR",
 		Short: "Create a data directory from a snapshot of etcd v3.5 to v3.7 or MetaStore",
-		Args:  oneFile,
+		Args:  requireOneFile,
 	}
 	fs := cmd.Flags()
 	fs.StringVar(&c.Name, "name", c.Name, "Human-readable name for this member.")
@@ -64,19 +64,19 @@ func newSnapshotRestore() *cobra.Command {
 	fs.StringVar(&level, "log-level", "info", "Log level: debug, info, warn, error, dpanic, panic or fatal.")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if markCompacted != (o.BumpRevision > 0) {
-			return usage(errors.New("--mark-compacted and a --bump-revision greater than 0 must be specified together"))
+			return usageError(errors.New("--mark-compacted and a --bump-revision greater than 0 must be specified together"))
 		}
 		if c.Logger, err = logging.NewStderr(level); err != nil {
-			return usage(err)
+			return usageError(err)
 		}
 		serverflags.WarnIfMemoryFallback(c.Logger, fs)
 		if c.AdvertisePeerURLs, err = config.ParseURLs("initial-advertise-peer-urls", peerURLs); err != nil {
-			return usage(err)
+			return usageError(err)
 		}
 		if c.DataDir == "" {
 			c.DataDir = c.Name + ".metastore"
 		}
-		o.File, c.AsEtcd = args[0], !fs.Changed(serverflags.EngineFlag)
+		o.File, c.EtcdSettingsOnly = args[0], !fs.Changed(serverflags.EngineFlag)
 		if skipHash {
 			o.Check = etcdsnap.HashSkipped
 		}

@@ -201,7 +201,7 @@ func TestSnapshotRestoresCluster(t *testing.T) {
 	members[0].WaitServing()
 	forgotten := members[2]
 	forgotten.Start()
-	if code := forgotten.ExitCode(20 * time.Second); code != exit.Empty {
+	if code := forgotten.ExitCode(20 * time.Second); code != exit.DataLost {
 		t.Fatalf("the member without data ends with %d:\n%s", code, member.Tail(forgotten.Output.String(), 5))
 	}
 	if err := os.RemoveAll(forgotten.Dir); err != nil {
@@ -253,7 +253,7 @@ func TestSoakRestoredFromDifferentData(t *testing.T) {
 }
 
 // An invalid restore fails with a one-line error, and modifies nothing.
-func TestSnapshotRefusals(t *testing.T) {
+func TestSnapshotRestoreErrors(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m0", config.EngineMemory)
 	m.Start()
@@ -292,7 +292,7 @@ func TestSnapshotRefusals(t *testing.T) {
 		{"not bbolt", []string{file("text", []byte("not a database"))}, exit.Failure, "the file is not a bbolt file"},
 		{"no file", []string{good + ".not"}, exit.Failure, "no such file or directory"},
 		{"no argument", nil, exit.Usage, "expected one argument, the snapshot file, but got 0"},
-		{"used data dir", []string{good, "--data-dir", used}, exit.Foreign, "is not empty: it contains \"notes\""},
+		{"used data dir", []string{good, "--data-dir", used}, exit.WrongDataDir, "is not empty: it contains \"notes\""},
 		{"bump alone", []string{good, "--bump-revision=5"}, exit.Usage, "--mark-compacted and a --bump-revision greater than 0 must be specified together"},
 		{"mark alone", []string{good, "--mark-compacted"}, exit.Usage, "--mark-compacted and a --bump-revision greater than 0 must be specified together"},
 		{"bump too far", []string{good, "--bump-revision=18446744073709551615", "--mark-compacted"}, exit.Failure, "--bump-revision=18446744073709551615 is not valid"},

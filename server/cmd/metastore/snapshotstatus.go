@@ -22,15 +22,15 @@ import (
 var statusFormats = []string{"fields", "json", "simple", "table"}
 
 // newSnapshotStatusCommand returns the snapshot status command. Its parent must define --write-out.
-func newSnapshotStatus() *cobra.Command {
+func newSnapshotStatusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status FILE",
 		Short: "Print the hash, revision, total keys, total size and storage version of a snapshot",
-		Args:  oneFile,
+		Args:  requireOneFile,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			format := cmd.Flag("write-out").Value.String()
 			if !slices.Contains(statusFormats, format) {
-				return usage(fmt.Errorf("--write-out=%s is not valid: expected one of %s", format, strings.Join(statusFormats, ", ")))
+				return usageError(fmt.Errorf("--write-out=%s is not valid: expected one of %s", format, strings.Join(statusFormats, ", ")))
 			}
 			f, err := etcdsnap.OpenInput(cmd.Context(), args[0], etcdsnap.HashIfPresent, os.TempDir(), filepath.Dir(args[0]), ".")
 			if errors.Is(err, etcdsnap.ErrBehindWAL) {
@@ -45,13 +45,13 @@ func newSnapshotStatus() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return printStatus(cmd.OutOrStdout(), s, format)
+			return printSnapshotStatus(cmd.OutOrStdout(), s, format)
 		},
 	}
 }
 
 // printSnapshotStatus prints the status in the same form as etcdutl.
-func printStatus(w io.Writer, s etcdsnap.Status, format string) (err error) {
+func printSnapshotStatus(w io.Writer, s etcdsnap.Status, format string) (err error) {
 	row := []string{fmt.Sprintf("%x", s.Hash), fmt.Sprint(s.Revision), fmt.Sprint(s.TotalKey), humanize.Bytes(uint64(s.TotalSize)), s.Version}
 	switch format {
 	case "json":

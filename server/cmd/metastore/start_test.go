@@ -17,7 +17,7 @@ import (
 )
 
 // Each invalid setting makes the member exit with the right code and a one-line error.
-func TestRefusedSettings(t *testing.T) {
+func TestInvalidSettings(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name string
@@ -132,15 +132,15 @@ func TestDataDir(t *testing.T) {
 			if err := os.MkdirAll(filepath.Join(m.Dir, "member", "wal"), 0o700); err != nil {
 				t.Fatal(err)
 			}
-		}, exit.Foreign, "no MetaStore marker"},
+		}, exit.WrongDataDir, "no MetaStore marker"},
 		{"another token", func(_ *testing.T, m *member.Member) {
 			m.Flags = []string{"--initial-cluster-token=other"}
-		}, exit.Foreign, `belongs to the cluster with the token "etcd-cluster"`},
+		}, exit.WrongDataDir, `belongs to the cluster with the token "etcd-cluster"`},
 		{"newer format", func(t *testing.T, m *member.Member) {
 			rewriteMarker(t, m, fmt.Sprint(`"format":`, state.NewestLevel), fmt.Sprint(`"format":`, state.NewestLevel+1))
-		}, exit.Newer, "run a newer version"},
+		}, exit.VersionTooOld, "run a newer version"},
 		{"damaged marker", func(t *testing.T, m *member.Member) {
-			damage(t, filepath.Join(m.Dir, "MARKER"), 20)
+			corruptFile(t, filepath.Join(m.Dir, "MARKER"), 20)
 		}, exit.Corrupt, "does not match its checksum"},
 		{"log gone", func(t *testing.T, m *member.Member) {
 			if err := os.RemoveAll(filepath.Join(m.Dir, "log")); err != nil {
@@ -196,7 +196,7 @@ func TestEngineOfDataDirStays(t *testing.T) {
 	m.Terminate()
 	m.Engine = config.EngineMemory
 	m.Start()
-	if code := m.ExitCode(10 * time.Second); code != exit.Foreign || !strings.Contains(m.Output.String(), "was written by the rocksdb engine") {
+	if code := m.ExitCode(10 * time.Second); code != exit.WrongDataDir || !strings.Contains(m.Output.String(), "was written by the rocksdb engine") {
 		t.Fatalf("exit code %d:\n%s", code, m.Output)
 	}
 }
@@ -217,7 +217,7 @@ func rewriteMarker(t *testing.T, m *member.Member, old, replacement string) {
 	}
 }
 
-func damage(t *testing.T, file string, at int) {
+func corruptFile(t *testing.T, file string, at int) {
 	t.Helper()
 	b, err := os.ReadFile(file)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 
 // notifySystemd waits until ready is closed and then reports readiness to systemd, which a unit with
 // Type=notify requires. Without systemd, the notification does nothing.
-func tellSystemd(ctx context.Context, ready <-chan struct{}, lg *slog.Logger) {
+func notifySystemd(ctx context.Context, ready <-chan struct{}, lg *slog.Logger) {
 	select {
 	case <-ctx.Done():
 		return

@@ -13,7 +13,7 @@ import (
 
 // A member notifies systemd only when it can serve: here, once the second of two members completes the
 // quorum.
-func TestSystemdIsTold(t *testing.T) {
+func TestSystemdNotification(t *testing.T) {
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "notify") // socket paths have a length limit
 	if err != nil {

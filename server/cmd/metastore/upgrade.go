@@ -21,7 +21,7 @@ at the highest feature level that all its initial members support.
 In a member's container, the endpoint and certificates are taken from the member's
 configuration. Elsewhere, the default endpoint is 127.0.0.1:2379.`
 
-func newUpgrade() *cobra.Command {
+func newUpgradeCommand() *cobra.Command {
 	c := &connection{}
 	cmd := &cobra.Command{
 		Use: "upgrade", Short: "Finish a rolling upgrade to enable new features", Long: upgradeLong,
@@ -30,16 +30,16 @@ func newUpgrade() *cobra.Command {
 	c.register(cmd.PersistentFlags())
 	cmd.AddCommand(&cobra.Command{
 		Use: "status", Short: "Show the members' versions and the cluster's feature level", Args: cobra.NoArgs,
-		RunE: c.run(func(ctx context.Context, out io.Writer, u metastorepb.UpgradesClient) error {
+		RunE: c.upgradeRPC(func(ctx context.Context, out io.Writer, u metastorepb.UpgradesClient) error {
 			s, err := u.Status(ctx, &metastorepb.UpgradeStatusRequest{})
 			if err != nil {
 				return err
 			}
-			return printUpgrade(out, s)
+			return printUpgradeStatus(out, s)
 		}),
 	}, &cobra.Command{
 		Use: "finish", Short: "Enable all features of this version (members cannot be downgraded afterwards)", Args: cobra.NoArgs,
-		RunE: c.run(func(ctx context.Context, out io.Writer, u metastorepb.UpgradesClient) error {
+		RunE: c.upgradeRPC(func(ctx context.Context, out io.Writer, u metastorepb.UpgradesClient) error {
 			r, err := u.Finish(ctx, &metastorepb.UpgradeFinishRequest{})
 			if err != nil {
 				return err
@@ -51,25 +51,25 @@ func newUpgrade() *cobra.Command {
 	return cmd
 }
 
-func (c *connection) run(do func(context.Context, io.Writer, metastorepb.UpgradesClient) error) func(*cobra.Command, []string) error {
+func (c *connection) upgradeRPC(do func(context.Context, io.Writer, metastorepb.UpgradesClient) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, _ []string) error {
-		return c.call(cmd, func(ctx context.Context, client *clientv3.Client) error {
+		return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
 			return do(ctx, cmd.OutOrStdout(), metastorepb.NewUpgradesClient(client.ActiveConnection()))
 		})
 	}
 }
 
-func printUpgrade(out io.Writer, s *metastorepb.UpgradeStatusResponse) error {
+func printUpgradeStatus(out io.Writer, s *metastorepb.UpgradeStatusResponse) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "MEMBER\tNAME\tVERSION\tFEATURES") // Flush reports any write error
-	old, missing := false, false
+	hasOldMember, hasUnreachableMember := false, false
 	for _, m := range s.Members {
 		features := fmt.Sprintf("level %d", m.Level)
 		if m.Error != "" {
 			features = "unreachable: " + m.Error
 		}
-		old = old || m.Error == "" && m.Level < s.NewestLevel
-		missing = missing || m.Error != ""
+		hasOldMember = hasOldMember || m.Error == "" && m.Level < s.NewestLevel
+		hasUnreachableMember = hasUnreachableMember || m.Error != ""
 		fmt.Fprintf(w, "%x\t%s\t%s\t%s\n", m.Id, m.Name, m.Version, features)
 	}
 	if err := w.Flush(); err != nil {
@@ -77,9 +77,9 @@ func printUpgrade(out io.Writer, s *metastorepb.UpgradeStatusResponse) error {
 	}
 	text := fmt.Sprintf("All features that the members support are enabled (feature level %d).", s.Level)
 	switch {
-	case s.Level < s.NewestLevel && old:
+	case s.Level < s.NewestLevel && hasOldMember:
 		text = fmt.Sprintf("The cluster is at feature level %d. It can move to level %d once all members are upgraded.", s.Level, s.NewestLevel)
-	case s.Level < s.NewestLevel && missing:
+	case s.Level < s.NewestLevel && hasUnreachableMember:
 		text = fmt.Sprintf("The cluster is at feature level %d. It cannot move to level %d until all members respond.", s.Level, s.NewestLevel)
 	case s.Level < s.NewestLevel:
 		text = fmt.Sprintf("The cluster is at feature level %d, and all members support level %d. Run \"metastore upgrade finish\" to "+

@@ -14,7 +14,7 @@ import (
 // A new cluster that is waiting for an initial member is not advised to upgrade.
 func TestUpgradeStatusWithMissingFounder(t *testing.T) {
 	var out strings.Builder
-	err := printUpgrade(&out, &metastorepb.UpgradeStatusResponse{
+	err := printUpgradeStatus(&out, &metastorepb.UpgradeStatusResponse{
 		Level: 1, NewestLevel: 9, Members: []*metastorepb.MemberLevel{{Level: 9}, {Error: "connection refused"}},
 	})
 	if got := out.String(); err != nil || !strings.Contains(got, "until all members respond") || strings.Contains(got, "upgrade") {

@@ -22,31 +22,31 @@ func (c *Config) Compaction() (Compaction, error) {
 	const flag = "auto-compaction-retention"
 	switch c.AutoCompactionMode {
 	case "periodic":
-		if h, err := strconv.Atoi(c.AutoCompactionSetting); err == nil && h >= 0 {
+		if h, err := strconv.Atoi(c.AutoCompactionRetention); err == nil && h >= 0 {
 			return Compaction{Period: time.Duration(h) * time.Hour}, nil
 		}
-		d, err := time.ParseDuration(c.AutoCompactionSetting)
+		d, err := time.ParseDuration(c.AutoCompactionRetention)
 		if err != nil || d < 0 {
-			return Compaction{}, refuse(flag, c.AutoCompactionSetting, "a number of hours or a duration such as 30m in periodic mode")
+			return Compaction{}, invalidFlag(flag, c.AutoCompactionRetention, "a number of hours or a duration such as 30m in periodic mode")
 		}
 		return Compaction{Period: d}, nil
 	case "revision":
-		n, err := strconv.ParseInt(c.AutoCompactionSetting, 10, 64)
+		n, err := strconv.ParseInt(c.AutoCompactionRetention, 10, 64)
 		if err != nil || n < 0 {
-			return Compaction{}, refuse(flag, c.AutoCompactionSetting, "a number of revisions in revision mode")
+			return Compaction{}, invalidFlag(flag, c.AutoCompactionRetention, "a number of revisions in revision mode")
 		}
 		return Compaction{Revisions: n}, nil
 	}
-	return Compaction{}, refuse("auto-compaction-mode", c.AutoCompactionMode, "periodic or revision")
+	return Compaction{}, invalidFlag("auto-compaction-mode", c.AutoCompactionMode, "periodic or revision")
 }
 
 // DefaultKeyspaceRetention is how long a keyspace retains its history if neither the keyspace nor the members
 // configure a retention. Some hosted control planes disable kube-apiserver's own compaction, which retains
 // five to ten minutes. Without this default, their keyspaces would grow until they reach the quota.
-const KeyspaceHistory = 10 * time.Minute
+const DefaultKeyspaceRetention = 10 * time.Minute
 
 // IsDisabled reports whether auto compaction is disabled, so that all history is retained.
-func (c Compaction) IsOff() bool { return c == Compaction{} }
+func (c Compaction) IsDisabled() bool { return c == Compaction{} }
 
 // ForKeyspace returns the policy of a keyspace with the setting historySeconds. The receiver is the
 // member-wide policy.
@@ -56,8 +56,8 @@ func (c Compaction) ForKeyspace(historySeconds int64) Compaction {
 		return Compaction{Period: time.Duration(min(historySeconds, math.MaxInt64/int64(time.Second))) * time.Second}
 	case historySeconds < 0:
 		return Compaction{}
-	case c.IsOff():
-		return Compaction{Period: KeyspaceHistory}
+	case c.IsDisabled():
+		return Compaction{Period: DefaultKeyspaceRetention}
 	}
 	return c
 }

@@ -46,7 +46,7 @@ type Config struct {
 
 	// EtcdSettingsOnly is true if the member was configured with etcd's settings alone, in which case scripts
 	// written for etcd may inspect its data directory.
-	AsEtcd bool
+	EtcdSettingsOnly bool
 	// InitialCluster has the form "name=url,name=url". It is used only on the first start.
 	InitialCluster       string
 	InitialClusterState  string // "new" or "existing"
@@ -70,13 +70,13 @@ type Config struct {
 
 	// MemoryBytes is the Go heap limit, or 0 for no limit. The budgets for in-flight requests and responses
 	// are fractions of it.
-	MemoryBytes           int64
-	QuotaBackendBytes     int64
-	MaxTxnOps             uint
-	MaxRequestBytes       uint
-	MaxConcurrentStreams  uint32
-	AutoCompactionMode    string // "periodic" or "revision"
-	AutoCompactionSetting string // "0" disables auto compaction
+	MemoryBytes             int64
+	QuotaBackendBytes       int64
+	MaxTxnOps               uint
+	MaxRequestBytes         uint
+	MaxConcurrentStreams    uint32
+	AutoCompactionMode      string // "periodic" or "revision"
+	AutoCompactionRetention string // "0" disables auto compaction
 	// CorruptCheckTime is the interval between corruption checks; 0 disables them. CompactHashCheckTime is
 	// the interval between checks of compaction hashes, which run only with the CompactHashCheck feature
 	// gate.
@@ -155,37 +155,37 @@ func Default() Config {
 			CORS:            []string{"*"},
 			HostWhitelist:   []string{"*"},
 		},
-		Discovery:             defaultDiscovery(),
-		InitialClusterState:   "new",
-		InitialClusterToken:   "etcd-cluster",
-		StrictReconfigCheck:   true,
-		PreVote:               true,
-		ElectionTickAdvance:   true,
-		HeartbeatMillis:       100,
-		ElectionMillis:        1000,
-		SnapshotCount:         10_000,
-		SnapshotCatchUp:       5_000,
-		MaxLearners:           state.MaxLearners,
-		RaftGroups:            1,
-		MaxTxnOps:             128,
-		MaxRequestBytes:       1.5 * 1024 * 1024,
-		MaxConcurrentStreams:  math.MaxUint32,
-		AutoCompactionMode:    "periodic",
-		AutoCompactionSetting: "0",
-		CompactHashCheckTime:  time.Minute,
-		WatchProgressInterval: 10 * time.Minute,
-		WarnApplyAfter:        100 * time.Millisecond,
-		WarnRequestAfter:      300 * time.Millisecond,
-		KeepAliveMinTime:      5 * time.Second,
-		KeepAliveInterval:     2 * time.Hour,
-		KeepAliveTimeout:      20 * time.Second,
-		EnableGRPCGateway:     true,
-		Metrics:               "basic",
-		Features:              newFeatures(),
-		AuthToken:             "simple",
-		AuthTokenTTLSeconds:   uint(auth.DefaultTokenTTL / time.Second),
-		BcryptCost:            uint(bcrypt.DefaultCost),
-		Logger:                slog.Default(),
+		Discovery:               defaultDiscovery(),
+		InitialClusterState:     "new",
+		InitialClusterToken:     "etcd-cluster",
+		StrictReconfigCheck:     true,
+		PreVote:                 true,
+		ElectionTickAdvance:     true,
+		HeartbeatMillis:         100,
+		ElectionMillis:          1000,
+		SnapshotCount:           10_000,
+		SnapshotCatchUp:         5_000,
+		MaxLearners:             state.MaxLearners,
+		RaftGroups:              1,
+		MaxTxnOps:               128,
+		MaxRequestBytes:         1.5 * 1024 * 1024,
+		MaxConcurrentStreams:    math.MaxUint32,
+		AutoCompactionMode:      "periodic",
+		AutoCompactionRetention: "0",
+		CompactHashCheckTime:    time.Minute,
+		WatchProgressInterval:   10 * time.Minute,
+		WarnApplyAfter:          100 * time.Millisecond,
+		WarnRequestAfter:        300 * time.Millisecond,
+		KeepAliveMinTime:        5 * time.Second,
+		KeepAliveInterval:       2 * time.Hour,
+		KeepAliveTimeout:        20 * time.Second,
+		EnableGRPCGateway:       true,
+		Metrics:                 "basic",
+		Features:                newFeatures(),
+		AuthToken:               "simple",
+		AuthTokenTTLSeconds:     uint(auth.DefaultTokenTTL / time.Second),
+		BcryptCost:              uint(bcrypt.DefaultCost),
+		Logger:                  slog.Default(),
 	}
 }
 

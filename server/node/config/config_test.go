@@ -60,7 +60,7 @@ func TestCompactionOfKeyspaces(t *testing.T) {
 		seconds int64
 		want    Compaction
 	}{
-		{off, 0, Compaction{Period: KeyspaceHistory}}, {hour, 0, hour}, {hour, 60, Compaction{Period: time.Minute}},
+		{off, 0, Compaction{Period: DefaultKeyspaceRetention}}, {hour, 0, hour}, {hour, 60, Compaction{Period: time.Minute}},
 		{hour, -1, off}, {off, -1, off}, {Compaction{Revisions: 9}, 0, Compaction{Revisions: 9}},
 	} {
 		if got := tc.members.ForKeyspace(tc.seconds); got != tc.want {

@@ -12,7 +12,7 @@ import (
 )
 
 // LogStartup logs this member's versions and settings, using etcd's field names.
-func (c *Config) Describe(version, etcdVersion string) {
+func (c *Config) LogStartup(version, etcdVersion string) {
 	d := &c.Discovery
 	c.Logger.Info("starting a member",
 		"etcd-version", etcdVersion, "metastore-version", version,
@@ -33,7 +33,7 @@ func (c *Config) Describe(version, etcdVersion string) {
 		"quota-backend-bytes", c.QuotaBackendBytes, "max-request-bytes", c.MaxRequestBytes, "max-concurrent-streams", c.MaxConcurrentStreams,
 		"pre-vote", c.PreVote, "feature-gates", c.Features.String(), "max-learners", c.MaxLearners, "raft-groups", c.RaftGroups,
 		"corrupt-check-time-interval", c.CorruptCheckTime.String(), "compact-check-time-interval", c.CompactHashCheckTime.String(),
-		"auto-compaction-mode", c.AutoCompactionMode, "auto-compaction-retention", c.AutoCompactionSetting,
+		"auto-compaction-mode", c.AutoCompactionMode, "auto-compaction-retention", c.AutoCompactionRetention,
 		"discovery-token", d.Token, "discovery-endpoints", strings.Join(d.Spec.Endpoints, ","), "discovery-srv", d.SRV,
 		"v2-deprecation", "write-only")
 	if !c.ClientTLS.Empty() {
@@ -42,7 +42,7 @@ func (c *Config) Describe(version, etcdVersion string) {
 	if !c.PeerTLS.Empty() {
 		c.Logger.Info("starting with peer TLS", "tls-info", c.PeerTLS.String(), "cipher-suites", c.CipherSuites)
 	}
-	c.warn()
+	c.logWarnings()
 }
 
 // Settings returns, as JSON, the settings that depend on the container's limits: the Go heap limit in bytes
@@ -67,7 +67,7 @@ func (c *Config) Settings() string {
 }
 
 // logWarnings warns about settings that are valid but probably a mistake.
-func (c *Config) warn() {
+func (c *Config) logWarnings() {
 	if c.Name == "default" {
 		c.Logger.Warn("it isn't recommended to use default name, please set a value for --name", "name", c.Name)
 	}

@@ -19,7 +19,7 @@ func (c *Config) InitialMembers(ctx context.Context) (map[string][]string, error
 	if err != nil {
 		return nil, err
 	}
-	return members, c.checkOwn(ctx, members[c.Name])
+	return members, c.checkAdvertisedURLs(ctx, members[c.Name])
 }
 
 func (c *Config) initialMembers() (map[string][]string, error) {
@@ -38,14 +38,14 @@ func (c *Config) initialMembers() (map[string][]string, error) {
 		}
 		name, u, ok := strings.Cut(part, "=")
 		if !ok || name == "" {
-			return nil, refuse("initial-cluster", part, "a comma-separated list of name=URL pairs")
+			return nil, invalidFlag("initial-cluster", part, "a comma-separated list of name=URL pairs")
 		}
 		urls, err := ParseURLs("initial-cluster", u)
 		if err != nil {
 			return nil, err
 		}
 		if len(urls) != 1 {
-			return nil, refuse("initial-cluster", part, "a comma-separated list of name=URL pairs")
+			return nil, invalidFlag("initial-cluster", part, "a comma-separated list of name=URL pairs")
 		}
 		if err := checkURL("initial-cluster", urls[0], false); err != nil {
 			return nil, err
@@ -55,24 +55,24 @@ func (c *Config) initialMembers() (map[string][]string, error) {
 	for name := range members {
 		slices.Sort(members[name])
 	}
-	return members, c.checkNamed(members)
+	return members, c.checkSelfListed(members)
 }
 
 // checkSelfListed verifies that the list contains this member, with as many URLs as it advertises.
-func (c *Config) checkNamed(members map[string][]string) error {
-	own, ok := members[c.Name]
+func (c *Config) checkSelfListed(members map[string][]string) error {
+	listedURLs, ok := members[c.Name]
 	if !ok {
-		return refuse("initial-cluster", c.InitialCluster, fmt.Sprintf("a list that contains this member's name, %q", c.Name))
+		return invalidFlag("initial-cluster", c.InitialCluster, fmt.Sprintf("a list that contains this member's name, %q", c.Name))
 	}
-	if len(own) != len(c.AdvertisePeerURLs) {
-		return c.refuseOwn(own)
+	if len(listedURLs) != len(c.AdvertisePeerURLs) {
+		return c.peerURLMismatchError(listedURLs)
 	}
 	return nil
 }
 
-func (c *Config) refuseOwn(own []string) error {
+func (c *Config) peerURLMismatchError(listedURLs []string) error {
 	return fmt.Errorf("--initial-cluster says that %q is at %s, but --initial-advertise-peer-urls says %s: they must match",
-		c.Name, strings.Join(own, ","), strings.Join(URLStrings(c.AdvertisePeerURLs), ","))
+		c.Name, strings.Join(listedURLs, ","), strings.Join(URLStrings(c.AdvertisePeerURLs), ","))
 }
 
 // resolveTimeout limits the DNS lookups of checkAdvertisedURLs.
@@ -80,16 +80,16 @@ const resolveTimeout = 30 * time.Second
 
 // checkAdvertisedURLs verifies that this member's URLs in the list equal the advertised ones or resolve to
 // the same addresses.
-func (c *Config) checkOwn(ctx context.Context, own []string) error {
+func (c *Config) checkAdvertisedURLs(ctx context.Context, listedURLs []string) error {
 	advertised := URLStrings(c.AdvertisePeerURLs)
 	slices.Sort(advertised)
-	if slices.Equal(own, advertised) {
+	if slices.Equal(listedURLs, advertised) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
-	if same, err := netutil.URLStringsEqual(ctx, zap.NewNop(), own, advertised); !same || err != nil {
-		return errors.Join(c.refuseOwn(own), err)
+	if same, err := netutil.URLStringsEqual(ctx, zap.NewNop(), listedURLs, advertised); !same || err != nil {
+		return errors.Join(c.peerURLMismatchError(listedURLs), err)
 	}
 	return nil
 }

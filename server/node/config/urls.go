@@ -9,7 +9,7 @@ import (
 )
 
 // bracketedIPv4 matches an IPv4 address in brackets. Some scripts put brackets around every address.
-var bracketed = regexp.MustCompile(`//\[([0-9.]+)\]`)
+var bracketedIPv4 = regexp.MustCompile(`//\[([0-9.]+)\]`)
 
 // ParseURLs parses a comma-separated list of URLs and drops duplicates.
 func ParseURLs(flag, list string) ([]url.URL, error) {
@@ -18,9 +18,9 @@ func ParseURLs(flag, list string) ([]url.URL, error) {
 		if s = strings.TrimSpace(s); s == "" {
 			continue
 		}
-		u, err := url.Parse(bracketed.ReplaceAllString(s, "//$1"))
+		u, err := url.Parse(bracketedIPv4.ReplaceAllString(s, "//$1"))
 		if err != nil {
-			return nil, refuse(flag, s, "a URL such as http://10.0.0.1:2379")
+			return nil, invalidFlag(flag, s, "a URL such as http://10.0.0.1:2379")
 		}
 		if !slices.Contains(urls, *u) {
 			urls = append(urls, *u)
@@ -57,24 +57,24 @@ func checkURL(flag string, u url.URL, listen bool) error {
 	case "http", "https":
 	case "unix", "unixs":
 		if Address(u) == "" {
-			return refuse(flag, u.String(), "a socket path such as unix:///run/metastore.sock")
+			return invalidFlag(flag, u.String(), "a socket path such as unix:///run/metastore.sock")
 		}
 		return nil
 	default:
-		return refuse(flag, u.String(), "a URL with the scheme http, https, unix or unixs")
+		return invalidFlag(flag, u.String(), "a URL with the scheme http, https, unix or unixs")
 	}
 	host, port, err := net.SplitHostPort(u.Host)
 	if err != nil || port == "" {
-		return refuse(flag, u.String(), "a URL with a host and a port")
+		return invalidFlag(flag, u.String(), "a URL with a host and a port")
 	}
 	if u.Path != "" && u.Path != "/" {
-		return refuse(flag, u.String(), "a URL without a path")
+		return invalidFlag(flag, u.String(), "a URL without a path")
 	}
 	if listen && host != "localhost" && host != "" && net.ParseIP(host) == nil {
-		return refuse(flag, u.String(), "a URL with an IP address, localhost or no host")
+		return invalidFlag(flag, u.String(), "a URL with an IP address, localhost or no host")
 	}
 	if !listen && host == "" {
-		return refuse(flag, u.String(), "a URL with a host at which this member can be reached")
+		return invalidFlag(flag, u.String(), "a URL with a host at which this member can be reached")
 	}
 	return nil
 }

@@ -38,13 +38,13 @@ func (c *Config) Validate() error {
 func (c *Config) validateMember() error {
 	switch {
 	case c.Name == "":
-		return refuse("name", c.Name, "a non-empty name")
+		return invalidFlag("name", c.Name, "a non-empty name")
 	case c.Metrics != "" && c.Metrics != "basic" && c.Metrics != "extensive":
-		return refuse("metrics", c.Metrics, "basic or extensive")
+		return invalidFlag("metrics", c.Metrics, "basic or extensive")
 	}
 	for _, domain := range c.KeyspaceDomains() {
 		if !isDomain(domain) {
-			return refuse("keyspace-domain", c.KeyspaceDomain, "a comma-separated list of domain names such as stores.example.org")
+			return invalidFlag("keyspace-domain", c.KeyspaceDomain, "a comma-separated list of domain names such as stores.example.org")
 		}
 	}
 	if _, err := auth.ParseScheme(c.AuthToken); err != nil {
@@ -78,17 +78,17 @@ func isDomain(s string) bool {
 
 func (c *Config) validateBootstrap() error {
 	if c.InitialClusterState != "new" && c.InitialClusterState != "existing" {
-		return refuse("initial-cluster-state", c.InitialClusterState, "new or existing")
+		return invalidFlag("initial-cluster-state", c.InitialClusterState, "new or existing")
 	}
 	d := &c.Discovery
-	ways := 0
+	methods := 0
 	for _, given := range []bool{c.InitialCluster != "", d.SRV != "", len(d.Spec.Endpoints) > 0} {
 		if given {
-			ways++
+			methods++
 		}
 	}
 	switch {
-	case ways > 1:
+	case methods > 1:
 		return errors.New("only one of --initial-cluster, --discovery-endpoints and --discovery-srv is allowed")
 	case (d.Token != "") != (len(d.Spec.Endpoints) > 0):
 		return errors.New("both --discovery-token and --discovery-endpoints must be set")
@@ -99,15 +99,15 @@ func (c *Config) validateBootstrap() error {
 func (c *Config) validateTimes() error {
 	switch {
 	case c.HeartbeatMillis == 0:
-		return refuse("heartbeat-interval", c.HeartbeatMillis, "1 ms or more")
+		return invalidFlag("heartbeat-interval", c.HeartbeatMillis, "1 ms or more")
 	case c.ElectionMillis < 5*c.HeartbeatMillis:
-		return refuse("election-timeout", c.ElectionMillis, fmt.Sprintf("at least five times the heartbeat interval, %d ms", 5*c.HeartbeatMillis))
+		return invalidFlag("election-timeout", c.ElectionMillis, fmt.Sprintf("at least five times the heartbeat interval, %d ms", 5*c.HeartbeatMillis))
 	case c.ElectionMillis > maxElectionMillis:
-		return refuse("election-timeout", c.ElectionMillis, fmt.Sprintf("at most %d ms", maxElectionMillis))
+		return invalidFlag("election-timeout", c.ElectionMillis, fmt.Sprintf("at most %d ms", maxElectionMillis))
 	case c.CompactHashCheckTime <= 0:
-		return refuse("compact-hash-check-time", c.CompactHashCheckTime, "a positive duration")
+		return invalidFlag("compact-hash-check-time", c.CompactHashCheckTime, "a positive duration")
 	case c.CorruptCheckTime < 0:
-		return refuse("corrupt-check-time", c.CorruptCheckTime, "0 or more")
+		return invalidFlag("corrupt-check-time", c.CorruptCheckTime, "0 or more")
 	}
 	_, err := c.Compaction()
 	return err
@@ -116,15 +116,15 @@ func (c *Config) validateTimes() error {
 func (c *Config) validateLimits() error {
 	switch {
 	case c.SnapshotCount == 0:
-		return refuse("snapshot-count", c.SnapshotCount, "1 or more")
+		return invalidFlag("snapshot-count", c.SnapshotCount, "1 or more")
 	case c.MaxTxnOps == 0:
-		return refuse("max-txn-ops", c.MaxTxnOps, "1 or more")
+		return invalidFlag("max-txn-ops", c.MaxTxnOps, "1 or more")
 	case c.MaxRequestBytes == 0 || c.MaxRequestBytes > maxRequestBytes:
-		return refuse("max-request-bytes", c.MaxRequestBytes, fmt.Sprintf("1 to %d", maxRequestBytes))
+		return invalidFlag("max-request-bytes", c.MaxRequestBytes, fmt.Sprintf("1 to %d", maxRequestBytes))
 	case c.MaxLearners < 0:
-		return refuse("max-learners", c.MaxLearners, "0 or more")
+		return invalidFlag("max-learners", c.MaxLearners, "0 or more")
 	case c.RaftGroups < 1 || c.RaftGroups > state.MaxGroups:
-		return refuse("raft-groups", c.RaftGroups, fmt.Sprintf("1 to %d", state.MaxGroups))
+		return invalidFlag("raft-groups", c.RaftGroups, fmt.Sprintf("1 to %d", state.MaxGroups))
 	}
 	return nil
 }
@@ -132,9 +132,9 @@ func (c *Config) validateLimits() error {
 func (c *Config) validateStorage() error {
 	switch {
 	case c.StorageEngine != EngineMemory && c.StorageEngine != EngineRocksDB:
-		return refuse("storage-engine", c.StorageEngine, "rocksdb or memory")
+		return invalidFlag("storage-engine", c.StorageEngine, "rocksdb or memory")
 	case c.StorageEngine == EngineRocksDB && !rocksdb.Built:
-		return errors.New("--storage-engine=rocksdb is not valid: this binary was built without RocksDB; use --storage-engine=memory; " + rocksdb.HowToGet)
+		return errors.New("--storage-engine=rocksdb is not valid: this binary was built without RocksDB; use --storage-engine=memory; " + rocksdb.InstallHint)
 	case c.StorageEngine == EngineRocksDB:
 		return c.RocksDB.Validate()
 	}
@@ -142,24 +142,24 @@ func (c *Config) validateStorage() error {
 }
 
 func (c *Config) validateSecurity() error {
-	lowest, err := tlsutil.GetTLSVersion(c.TLSMinVersion)
+	minVersion, err := tlsutil.GetTLSVersion(c.TLSMinVersion)
 	if err != nil {
-		return refuse("tls-min-version", c.TLSMinVersion, "TLS1.2 or TLS1.3")
+		return invalidFlag("tls-min-version", c.TLSMinVersion, "TLS1.2 or TLS1.3")
 	}
-	highest, err := tlsutil.GetTLSVersion(c.TLSMaxVersion)
+	maxVersion, err := tlsutil.GetTLSVersion(c.TLSMaxVersion)
 	if err != nil {
-		return refuse("tls-max-version", c.TLSMaxVersion, "TLS1.2 or TLS1.3")
+		return invalidFlag("tls-max-version", c.TLSMaxVersion, "TLS1.2 or TLS1.3")
 	}
 	if _, err := tlsutil.GetCipherSuites(c.CipherSuites); err != nil {
 		return fmt.Errorf("--cipher-suites=%s is not valid: %w; use Go's cipher suite names", strings.Join(c.CipherSuites, ","), err)
 	}
 	switch {
-	case highest != 0 && lowest > highest:
-		return refuse("tls-min-version", c.TLSMinVersion, "a version up to --tls-max-version="+c.TLSMaxVersion)
-	case lowest == tls.VersionTLS13 && len(c.CipherSuites) > 0:
+	case maxVersion != 0 && minVersion > maxVersion:
+		return invalidFlag("tls-min-version", c.TLSMinVersion, "a version up to --tls-max-version="+c.TLSMaxVersion)
+	case minVersion == tls.VersionTLS13 && len(c.CipherSuites) > 0:
 		return errors.New("--cipher-suites cannot be combined with --tls-min-version=TLS1.3, whose cipher suites are not configurable")
 	case c.SelfSignedYears == 0 && (c.ClientAutoTLS || c.PeerAutoTLS):
-		return refuse("self-signed-cert-validity", c.SelfSignedYears, "1 year or more")
+		return invalidFlag("self-signed-cert-validity", c.SelfSignedYears, "1 year or more")
 	case len(c.PeerTLS.AllowedCNs) > 0 && len(c.PeerTLS.AllowedHostnames) > 0:
 		return errors.New("only one of --peer-cert-allowed-cn and --peer-cert-allowed-hostname is allowed")
 	}
@@ -203,7 +203,7 @@ func (c *Config) validateURLs() error {
 		{"initial-advertise-peer-urls", c.AdvertisePeerURLs, false, true},
 	} {
 		if len(l.urls) == 0 && l.need {
-			return refuse(l.flag, "", "at least one URL")
+			return invalidFlag(l.flag, "", "at least one URL")
 		}
 		for _, u := range l.urls {
 			if err := checkURL(l.flag, u, l.listen); err != nil {
@@ -213,13 +213,13 @@ func (c *Config) validateURLs() error {
 	}
 	for _, u := range c.ListenClientHTTPURLs {
 		if slices.ContainsFunc(c.ListenClientURLs, func(o url.URL) bool { return Address(o) == Address(u) }) {
-			return refuse("listen-client-http-urls", u.String(), "an address that is not in --listen-client-urls")
+			return invalidFlag("listen-client-http-urls", u.String(), "an address that is not in --listen-client-urls")
 		}
 	}
 	return nil
 }
 
 // invalidFlag returns an error that names a flag, its value and the expected values.
-func refuse(flag string, value any, allowed string) error {
+func invalidFlag(flag string, value any, allowed string) error {
 	return fmt.Errorf("--%s=%v is not valid: expected %s", flag, value, allowed)
 }

@@ -22,17 +22,17 @@ const unknownMember = 0
 
 // Check compares one keyspace across members. Its methods must not be called concurrently.
 type Check struct {
-	self  uint64
-	group comparison
-	log   *slog.Logger
+	self   uint64
+	source hashSource
+	log    *slog.Logger
 	// minPeerTimeout is the minimum time that peers get to compute a hash.
-	patience time.Duration
+	minPeerTimeout time.Duration
 	// verifiedRev is the latest compaction revision at which all members had the same hash.
-	checked int64
+	verifiedRev int64
 }
 
 // hashSource provides the members' hashes of a keyspace. Its methods apply their own timeouts.
-type comparison interface {
+type hashSource interface {
 	KeysHash(ctx context.Context, rev int64) (driver.KeysHash, error)
 	// PeerHashes returns the hashes of all other members at a revision.
 	PeerHashes(ctx context.Context, rev int64) []driver.PeerHash
@@ -47,57 +47,57 @@ type comparison interface {
 const (
 	// A peer gets requestTimeoutFactor request timeouts to compute a hash, plus slowPeerFactor times the time
 	// that this member took. The limit exists because a peer with a hung disk may never respond.
-	patientRequests = 3
-	slowerPeers     = 5
+	requestTimeoutFactor = 3
+	slowPeerFactor       = 5
 )
 
 // peerHashes asks the peers for their hash at a revision. localDuration is how long this member took to
 // compute its own hash.
-func (c *Check) peerHashes(ctx context.Context, rev int64, took time.Duration) []driver.PeerHash {
-	ctx, cancel := context.WithTimeout(ctx, c.patience+slowerPeers*took)
+func (c *Check) peerHashes(ctx context.Context, rev int64, localDuration time.Duration) []driver.PeerHash {
+	ctx, cancel := context.WithTimeout(ctx, c.minPeerTimeout+slowPeerFactor*localDuration)
 	defer cancel()
-	return c.group.PeerHashes(ctx, rev)
+	return c.source.PeerHashes(ctx, rev)
 }
 
 // Initial compares this member's data with its peers before it joins Raft: a member must not serve, vote or
 // lead with data that differs from theirs. Peers that do not respond, or that have a different compact
 // revision, are ignored.
 func (c *Check) Initial(ctx context.Context) error {
-	begin := time.Now()
-	own, err := c.group.KeysHash(ctx, 0)
+	start := time.Now()
+	local, err := c.source.KeysHash(ctx, 0)
 	if err != nil {
 		return err
 	}
-	peers := c.peerHashes(ctx, own.Hashed, time.Since(begin))
+	peers := c.peerHashes(ctx, local.HashRevision, time.Since(start))
 	agree, differ := []uint64{c.self}, []driver.PeerHash(nil)
 	for _, p := range peers {
 		switch {
 		case p.Err != nil:
-			c.log.Warn("initial corruption check: failed to get a peer's hash", "peer", fmt.Sprintf("%x", p.ID), "revision", own.Hashed, "error", p.Err)
-		case p.CompactRevision != own.CompactRevision:
+			c.log.Warn("initial corruption check: failed to get a peer's hash", "peer", fmt.Sprintf("%x", p.ID), "revision", local.HashRevision, "error", p.Err)
+		case p.CompactRevision != local.CompactRevision:
 			c.log.Warn("initial corruption check: a peer has a different compact revision", "peer", fmt.Sprintf("%x", p.ID),
-				"compact-revision", own.CompactRevision, "peer-compact-revision", p.CompactRevision)
-		case p.Hash == own.Hash:
+				"compact-revision", local.CompactRevision, "peer-compact-revision", p.CompactRevision)
+		case p.Hash == local.Hash:
 			agree = append(agree, p.ID)
 		default:
 			differ = append(differ, p)
-			c.log.Error("initial corruption check: this member's data differs from a peer's", "peer", fmt.Sprintf("%x", p.ID), "revision", own.Hashed,
-				"compact-revision", own.CompactRevision, "hash", hashText(own.Hash), "peer-hash", hashText(p.Hash))
+			c.log.Error("initial corruption check: this member's data differs from a peer's", "peer", fmt.Sprintf("%x", p.ID), "revision", local.HashRevision,
+				"compact-revision", local.CompactRevision, "hash", formatHash(local.Hash), "peer-hash", formatHash(p.Hash))
 		}
 	}
 	quorum := (len(peers)+1)/2 + 1
 	if len(differ) > 0 && len(agree) < quorum {
-		return c.refuseStart(own, differ, quorum)
+		return c.mismatchError(local, differ, quorum)
 	}
 	if compared := len(agree) - 1 + len(differ); compared > 0 {
-		c.log.Info("initial corruption check passed", "revision", own.Hashed, "peers-compared", compared)
+		c.log.Info("initial corruption check passed", "revision", local.HashRevision, "peers-compared", compared)
 	} else if len(peers) > 0 {
-		c.log.Warn("initial corruption check: no peer has a comparable hash, so corruption cannot be detected", "revision", own.Hashed)
+		c.log.Warn("initial corruption check: no peer has a comparable hash, so corruption cannot be detected", "revision", local.HashRevision)
 	}
 	return nil
 }
 
-func (c *Check) refuseStart(own driver.KeysHash, differ []driver.PeerHash, quorum int) error {
+func (c *Check) mismatchError(local driver.KeysHash, differ []driver.PeerHash, quorum int) error {
 	same := 0
 	var ids []string
 	for _, p := range differ {
@@ -106,75 +106,75 @@ func (c *Check) refuseStart(own driver.KeysHash, differ []driver.PeerHash, quoru
 			same++
 		}
 	}
-	what := fmt.Sprintf("the data of this member (%x) differs from that of members %v at revision %d (local hash %s, peer hash %s)",
-		c.self, ids, own.Hashed, hashText(own.Hash), hashText(differ[0].Hash))
+	summary := fmt.Sprintf("the data of this member (%x) differs from that of members %v at revision %d (local hash %s, peer hash %s)",
+		c.self, ids, local.HashRevision, formatHash(local.Hash), formatHash(differ[0].Hash))
 	if same >= quorum {
-		return exit.Errorf(exit.Corrupt, "%s; those members are a majority, so this member must not serve requests: replace it", what)
+		return exit.Errorf(exit.Corrupt, "%s; those members are a majority, so this member must not serve requests: replace it", summary)
 	}
 	return fmt.Errorf("%s, and no majority agrees on a hash; start the other members first, or determine which data is correct "+
-		"and replace the other members", what)
+		"and replace the other members", summary)
 }
 
 // Periodic runs on the leader. It compares hashes at the latest revision and raises the CORRUPT alarm for
 // members whose data differs.
 func (c *Check) Periodic(ctx context.Context) error {
-	begin := time.Now()
-	own, err := c.group.KeysHash(ctx, 0)
+	start := time.Now()
+	local, err := c.source.KeysHash(ctx, 0)
 	if err != nil {
 		return err
 	}
-	peers := c.peerHashes(ctx, own.Hashed, time.Since(begin))
+	peers := c.peerHashes(ctx, local.HashRevision, time.Since(start))
 	// After the barrier, the leader has applied everything that the peers had applied when they responded.
-	if err := c.group.ReadBarrier(ctx); err != nil {
+	if err := c.source.ReadBarrier(ctx); err != nil {
 		return err
 	}
-	again, err := c.group.KeysHash(ctx, 0)
+	recheck, err := c.source.KeysHash(ctx, 0)
 	if err != nil {
 		return err
 	}
-	if again.Hashed == own.Hashed && again.CompactRevision == own.CompactRevision && again.Hash != own.Hash {
-		return c.raise(ctx, []uint64{c.self}, "hashing the same revision twice gave different results", own)
+	if recheck.HashRevision == local.HashRevision && recheck.CompactRevision == local.CompactRevision && recheck.Hash != local.Hash {
+		return c.raise(ctx, []uint64{c.self}, "hashing the same revision twice gave different results", local)
 	}
-	hashes := map[uint64]uint32{c.self: own.Hash}
+	hashes := map[uint64]uint32{c.self: local.Hash}
 	var ahead []uint64
 	for _, p := range peers {
 		switch {
 		case p.Err != nil:
-			c.log.Warn("corruption check: failed to get a peer's hash", "peer", fmt.Sprintf("%x", p.ID), "revision", own.Hashed, "error", p.Err)
-		case p.Revision > again.Revision || p.CompactRevision > again.CompactRevision:
+			c.log.Warn("corruption check: failed to get a peer's hash", "peer", fmt.Sprintf("%x", p.ID), "revision", local.HashRevision, "error", p.Err)
+		case p.Revision > recheck.Revision || p.CompactRevision > recheck.CompactRevision:
 			ahead = append(ahead, p.ID)
-		case p.CompactRevision == own.CompactRevision:
+		case p.CompactRevision == local.CompactRevision:
 			hashes[p.ID] = p.Hash
 		}
 	}
-	if err := c.raise(ctx, ahead, "the member's revision is ahead of the leader's", own); err != nil {
+	if err := c.raise(ctx, ahead, "the member's revision is ahead of the leader's", local); err != nil {
 		return err
 	}
-	c.log.Debug("corruption check", "revision", own.Hashed, "members-compared", len(hashes))
-	return c.raise(ctx, oddOnes(len(peers)+1, hashes), "the member's data differs from the majority's", own)
+	c.log.Debug("corruption check", "revision", local.HashRevision, "members-compared", len(hashes))
+	return c.raise(ctx, mismatchedMembers(len(peers)+1, hashes), "the member's data differs from the majority's", local)
 }
 
 // Compacted runs on the leader. It compares the hashes that the members computed during their recent
 // compactions, which cover rows that can no longer change.
 func (c *Check) Compacted(ctx context.Context) error {
-	for _, own := range c.group.CompactionHashes() {
-		if own.Rev <= c.checked {
+	for _, local := range c.source.CompactionHashes() {
+		if local.Rev <= c.verifiedRev {
 			return nil
 		}
-		peers := c.peerHashes(ctx, own.Rev, 0)
-		hashes := map[uint64]uint32{c.self: own.Sum}
+		peers := c.peerHashes(ctx, local.Rev, 0)
+		hashes := map[uint64]uint32{c.self: local.Sum}
 		for _, p := range peers {
-			if p.Err == nil && p.CompactRevision == own.CompactRev {
+			if p.Err == nil && p.CompactRevision == local.CompactRev {
 				hashes[p.ID] = p.Hash
 			}
 		}
-		if odd := oddOnes(len(peers)+1, hashes); len(odd) > 0 {
-			return c.raise(ctx, odd, "the member's compacted data differs from the majority's",
-				driver.KeysHash{Hashed: own.Rev, CompactRevision: own.CompactRev, Hash: own.Sum})
+		if mismatched := mismatchedMembers(len(peers)+1, hashes); len(mismatched) > 0 {
+			return c.raise(ctx, mismatched, "the member's compacted data differs from the majority's",
+				driver.KeysHash{HashRevision: local.Rev, CompactRevision: local.CompactRev, Hash: local.Sum})
 		}
 		if len(hashes) == len(peers)+1 {
-			c.checked = own.Rev
-			c.log.Debug("compaction hash check", "revision", own.Rev, "members-compared", len(hashes))
+			c.verifiedRev = local.Rev
+			c.log.Debug("compaction hash check", "revision", local.Rev, "members-compared", len(hashes))
 			return nil
 		}
 		// Some member is new or has not run this compaction yet. Try an older compaction.
@@ -184,7 +184,7 @@ func (c *Check) Compacted(ctx context.Context) error {
 
 // mismatchedMembers returns the sorted IDs of the members whose hash differs from the majority's. If the
 // hashes differ and no majority of all members agrees, it returns unknownMember.
-func oddOnes(members int, hashes map[uint64]uint32) (odd []uint64) {
+func mismatchedMembers(members int, hashes map[uint64]uint32) (mismatched []uint64) {
 	count := map[uint32]int{}
 	for _, h := range hashes {
 		count[h]++
@@ -194,28 +194,28 @@ func oddOnes(members int, hashes map[uint64]uint32) (odd []uint64) {
 	}
 	for id, h := range hashes {
 		if count[h] < members/2+1 {
-			odd = append(odd, id)
+			mismatched = append(mismatched, id)
 		}
 	}
-	if len(odd) == len(hashes) {
+	if len(mismatched) == len(hashes) {
 		return []uint64{unknownMember}
 	}
-	slices.Sort(odd)
-	return odd
+	slices.Sort(mismatched)
+	return mismatched
 }
 
 // raise raises the CORRUPT alarm for each of the given members.
-func (c *Check) raise(ctx context.Context, members []uint64, why string, own driver.KeysHash) error {
+func (c *Check) raise(ctx context.Context, members []uint64, reason string, local driver.KeysHash) error {
 	var errs []error
 	for _, id := range members {
 		if id == unknownMember {
-			why = "the members' data differs, and no majority agrees on a hash"
+			reason = "the members' data differs, and no majority agrees on a hash"
 		}
-		c.log.Error("corrupt data found", "member", fmt.Sprintf("%x", id), "reason", why,
-			"revision", own.Hashed, "compact-revision", own.CompactRevision, "leader-hash", hashText(own.Hash))
-		errs = append(errs, c.group.RaiseCorrupt(ctx, id))
+		c.log.Error("corrupt data found", "member", fmt.Sprintf("%x", id), "reason", reason,
+			"revision", local.HashRevision, "compact-revision", local.CompactRevision, "leader-hash", formatHash(local.Hash))
+		errs = append(errs, c.source.RaiseCorrupt(ctx, id))
 	}
 	return errors.Join(errs...)
 }
 
-func hashText(h uint32) string { return fmt.Sprintf("%08x", h) }
+func formatHash(h uint32) string { return fmt.Sprintf("%08x", h) }

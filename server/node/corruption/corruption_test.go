@@ -15,7 +15,7 @@ import (
 )
 
 // fakeHashSource is a hashSource whose results the test controls.
-type compared struct {
+type fakeHashSource struct {
 	own    []driver.KeysHash // one per call; the last one repeats
 	peers  []driver.PeerHash
 	hashes []mvcc.Hash
@@ -23,7 +23,7 @@ type compared struct {
 	raised []uint64
 }
 
-func (c *compared) KeysHash(context.Context, int64) (driver.KeysHash, error) {
+func (c *fakeHashSource) KeysHash(context.Context, int64) (driver.KeysHash, error) {
 	h := c.own[0]
 	if len(c.own) > 1 {
 		c.own = c.own[1:]
@@ -31,27 +31,27 @@ func (c *compared) KeysHash(context.Context, int64) (driver.KeysHash, error) {
 	return h, nil
 }
 
-func (c *compared) PeerHashes(_ context.Context, rev int64) []driver.PeerHash {
+func (c *fakeHashSource) PeerHashes(_ context.Context, rev int64) []driver.PeerHash {
 	c.asked = append(c.asked, rev)
 	return c.peers
 }
 
-func (c *compared) CompactionHashes() []mvcc.Hash { return c.hashes }
+func (c *fakeHashSource) CompactionHashes() []mvcc.Hash { return c.hashes }
 
-func (c *compared) ReadBarrier(context.Context) error { return nil }
+func (c *fakeHashSource) ReadBarrier(context.Context) error { return nil }
 
-func (c *compared) RaiseCorrupt(_ context.Context, member uint64) error {
+func (c *fakeHashSource) RaiseCorrupt(_ context.Context, member uint64) error {
 	c.raised = append(c.raised, member)
 	return nil
 }
 
-func (c *compared) check() *Check {
-	return &Check{self: 1, group: c, log: slog.New(slog.DiscardHandler), patience: time.Minute}
+func (c *fakeHashSource) check() *Check {
+	return &Check{self: 1, source: c, log: slog.New(slog.DiscardHandler), minPeerTimeout: time.Minute}
 }
 
 // at is a hash of the rows up to revision 9, compacted to 3.
 func at(hash uint32) driver.KeysHash {
-	return driver.KeysHash{Revision: 9, Hashed: 9, CompactRevision: 3, Hash: hash}
+	return driver.KeysHash{Revision: 9, HashRevision: 9, CompactRevision: 3, Hash: hash}
 }
 
 func peerAt(id uint64, hash uint32) driver.PeerHash {
@@ -60,7 +60,7 @@ func peerAt(id uint64, hash uint32) driver.PeerHash {
 
 var errNoAnswer = errors.New("no answer")
 
-func TestOddOnes(t *testing.T) {
+func TestMismatchedMembers(t *testing.T) {
 	for _, c := range []struct {
 		members int
 		hashes  map[uint64]uint32
@@ -77,7 +77,7 @@ func TestOddOnes(t *testing.T) {
 		{5, map[uint64]uint32{1: 8, 2: 7, 3: 7, 4: 8}, []uint64{unknownMember}},
 		{4, map[uint64]uint32{1: 8, 2: 7, 3: 7, 4: 8}, []uint64{unknownMember}},
 	} {
-		if got := oddOnes(c.members, c.hashes); !slices.Equal(got, c.want) {
+		if got := mismatchedMembers(c.members, c.hashes); !slices.Equal(got, c.want) {
 			t.Errorf("%v of %d members: %v, want %v", c.hashes, c.members, got, c.want)
 		}
 	}
@@ -87,7 +87,7 @@ func TestPeriodicCheck(t *testing.T) {
 	ahead, compactedAhead, behind := peerAt(3, 7), peerAt(3, 7), peerAt(3, 8)
 	ahead.Revision, compactedAhead.CompactRevision, behind.CompactRevision = 10, 4, 2
 	for name, c := range map[string]struct {
-		own   []driver.KeysHash
+		local []driver.KeysHash
 		peers []driver.PeerHash
 		want  []uint64
 	}{
@@ -102,7 +102,7 @@ func TestPeriodicCheck(t *testing.T) {
 		"the leader does not agree with it": {[]driver.KeysHash{at(7), at(8)}, []driver.PeerHash{peerAt(2, 7), peerAt(3, 7)}, []uint64{1}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			g := &compared{own: c.own, peers: c.peers}
+			g := &fakeHashSource{own: c.local, peers: c.peers}
 			if err := g.check().Periodic(t.Context()); err != nil {
 				t.Fatal(err)
 			}
@@ -116,7 +116,7 @@ func TestPeriodicCheck(t *testing.T) {
 // A compaction that matched on all members is not compared again. If a member has not run it yet, an older
 // one is compared.
 func TestCompactionHashCheck(t *testing.T) {
-	g := &compared{
+	g := &fakeHashSource{
 		hashes: []mvcc.Hash{{Rev: 9, CompactRev: 3, Sum: 7}, {Rev: 3, CompactRev: -1, Sum: 6}},
 		peers:  []driver.PeerHash{peerAt(2, 7), {ID: 3, Err: errNoAnswer}},
 	}
@@ -158,7 +158,7 @@ func TestInitialCheck(t *testing.T) {
 		"three hashes":        {[]driver.PeerHash{peerAt(2, 8), peerAt(3, 9)}, false, exit.Failure, "no majority agrees on a hash"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			g := &compared{own: []driver.KeysHash{at(7)}, peers: c.peers}
+			g := &fakeHashSource{own: []driver.KeysHash{at(7)}, peers: c.peers}
 			var log strings.Builder
 			check := g.check()
 			check.log = slog.New(slog.NewTextHandler(&log, nil))
@@ -185,13 +185,13 @@ func TestInitialCheck(t *testing.T) {
 }
 
 // slowKeyspace is a keyspace whose hash a peer may not compute in time.
-type lateKeyspace struct {
+type slowKeyspace struct {
 	View
 	late  bool
 	asked int
 }
 
-func (k *lateKeyspace) PeerHashes(_ context.Context, _ driver.Peers, _ int64, silent map[uint64]error) []driver.PeerHash {
+func (k *slowKeyspace) PeerHashes(_ context.Context, _ driver.Peers, _ int64, silent map[uint64]error) []driver.PeerHash {
 	if err := silent[2]; err != nil {
 		return []driver.PeerHash{{ID: 2, Err: err}}
 	}
@@ -204,10 +204,10 @@ func (k *lateKeyspace) PeerHashes(_ context.Context, _ driver.Peers, _ int64, si
 
 // A peer that times out on the hash of one large keyspace is still asked for the others.
 func TestLatePeerIsAskedAgain(t *testing.T) {
-	silent := Silent{}
+	silent := UnresponsivePeers{}
 	for i, c := range []struct{ late, asked bool }{{true, true}, {false, true}, {true, true}, {false, false}} {
-		k := &lateKeyspace{late: c.late}
-		comparedView{View: k, silent: silent}.PeerHashes(t.Context(), 1)
+		k := &slowKeyspace{late: c.late}
+		viewHashSource{View: k, unresponsive: silent}.PeerHashes(t.Context(), 1)
 		if asked := k.asked > 0; asked != c.asked {
 			t.Errorf("keyspace %d: the peer is asked: %t, want %t", i, asked, c.asked)
 		}

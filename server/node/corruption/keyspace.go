@@ -27,7 +27,7 @@ type View interface {
 // UnresponsivePeers tracks slow peers by member ID. A peer with a non-nil error is not queried again, because
 // it is unreachable or has timed out twice. A peer with a nil error has timed out once. If the map is nil,
 // every check queries all peers, since they may have recovered.
-type Silent map[uint64]error
+type UnresponsivePeers map[uint64]error
 
 // Options configures a Check.
 type Options struct {
@@ -36,7 +36,7 @@ type Options struct {
 	View  View
 	Peers driver.Peers
 	// Unresponsive is shared by checks that run sequentially.
-	Silent Silent
+	Unresponsive UnresponsivePeers
 	// RequestTimeout is the timeout of an ordinary request. Peers get longer to compute a hash.
 	RequestTimeout time.Duration
 	Logger         *slog.Logger
@@ -44,36 +44,36 @@ type Options struct {
 
 // New returns a Check for one keyspace.
 func New(o Options) *Check {
-	return &Check{self: o.Self, group: comparedView{o.View, o.Peers, o.Silent}, log: o.Logger, patience: patientRequests * o.RequestTimeout}
+	return &Check{self: o.Self, source: viewHashSource{o.View, o.Peers, o.Unresponsive}, log: o.Logger, minPeerTimeout: requestTimeoutFactor * o.RequestTimeout}
 }
 
 // viewHashSource adapts a View to hashSource.
-type comparedView struct {
+type viewHashSource struct {
 	View
-	peers  driver.Peers
-	silent Silent
+	peers        driver.Peers
+	unresponsive UnresponsivePeers
 }
 
-func (v comparedView) PeerHashes(ctx context.Context, rev int64) []driver.PeerHash {
-	hashes := v.View.PeerHashes(ctx, v.peers, rev, v.silent)
+func (v viewHashSource) PeerHashes(ctx context.Context, rev int64) []driver.PeerHash {
+	hashes := v.View.PeerHashes(ctx, v.peers, rev, v.unresponsive)
 	for _, h := range hashes {
-		if v.silent == nil {
+		if v.unresponsive == nil {
 			continue
 		}
 		late := errors.Is(h.Err, context.DeadlineExceeded)
-		if _, again := v.silent[h.ID]; h.Silent || late && again {
-			v.silent[h.ID] = h.Err
+		if _, again := v.unresponsive[h.ID]; h.Unresponsive || late && again {
+			v.unresponsive[h.ID] = h.Err
 		} else if late {
-			v.silent[h.ID] = nil
+			v.unresponsive[h.ID] = nil
 		}
 	}
 	return hashes
 }
 
-func (v comparedView) CompactionHashes() []mvcc.Hash { return v.Keyspace().KV().CompactionHashes() }
+func (v viewHashSource) CompactionHashes() []mvcc.Hash { return v.Keyspace().KV().CompactionHashes() }
 
 // RaiseCorrupt raises the alarm in this keyspace only. Other keyspaces keep serving.
-func (v comparedView) RaiseCorrupt(ctx context.Context, member uint64) error {
+func (v viewHashSource) RaiseCorrupt(ctx context.Context, member uint64) error {
 	for _, a := range v.Keyspace().Alarms() {
 		if a.Alarm == pb.AlarmType_CORRUPT && a.MemberID == member {
 			return nil

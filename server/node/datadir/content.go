@@ -14,12 +14,12 @@ import (
 )
 
 // isDataEntry reports whether a directory entry with this name holds member data.
-func holdsData(name string) bool { return name == logDir || isEngineDir(name) }
+func isDataEntry(name string) bool { return name == logDir || isEngineDir(name) }
 
 // isEngineDir reports whether name is the directory of a group's engines.
 func isEngineDir(name string) bool {
-	id, further := strings.CutPrefix(name, engineDir+"-")
-	if !further {
+	id, hasGroupID := strings.CutPrefix(name, engineDir+"-")
+	if !hasGroupID {
 		return name == engineDir
 	}
 	_, err := strconv.ParseUint(id, 10, 32)
@@ -28,8 +28,8 @@ func isEngineDir(name string) bool {
 
 // impliesInUse reports whether an entry with this name shows that its directory is in use, by a member or for
 // anything else.
-func isContent(name string) bool {
-	return name != lockFile && name != newMarkerFile && !isLeftover(name)
+func impliesInUse(name string) bool {
+	return name != lockFile && name != newMarkerFile && !isIgnoredFile(name)
 }
 
 // checkUnused rejects a directory that contains data but no marker.
@@ -39,13 +39,13 @@ func (d *Dir) checkUnused() error {
 		return fmt.Errorf("list the data directory: %w", err)
 	}
 	for _, n := range names {
-		if holdsData(n) || n == memberDir || n == tmpDir {
-			return exit.Errorf(exit.Foreign, "the data directory %s contains %q but no MetaStore marker; set --data-dir to an empty "+
+		if isDataEntry(n) || n == memberDir || n == tmpDir {
+			return exit.Errorf(exit.WrongDataDir, "the data directory %s contains %q but no MetaStore marker; set --data-dir to an empty "+
 				"directory or to the correct one", d.path, n)
 		}
 		below := path.Join(d.path, n)
-		if inside, err := d.fs.List(below); err == nil && (slices.Contains(inside, markerFile) || refuseEtcd(d.fs, below) != nil) {
-			return exit.Errorf(exit.Foreign, "the data directory %s is empty, but its subdirectory %q is a data directory; set --data-dir to the correct one", d.path, n)
+		if inside, err := d.fs.List(below); err == nil && (slices.Contains(inside, markerFile) || rejectEtcdDir(d.fs, below) != nil) {
+			return exit.Errorf(exit.WrongDataDir, "the data directory %s is empty, but its subdirectory %q is a data directory; set --data-dir to the correct one", d.path, n)
 		}
 	}
 	return nil
@@ -53,13 +53,13 @@ func (d *Dir) checkUnused() error {
 
 // RequireMember returns an error unless a member has used this directory.
 func (d *Dir) RequireMember() error {
-	if d.Used() {
+	if d.HasMarker() {
 		return nil
 	}
-	if names, err := d.fs.List(d.path); err == nil && slices.ContainsFunc(names, isContent) {
-		return exit.Errorf(exit.Foreign, "%s is not a MetaStore data directory: the file %s is missing", d.path, markerFile)
+	if names, err := d.fs.List(d.path); err == nil && slices.ContainsFunc(names, impliesInUse) {
+		return exit.Errorf(exit.WrongDataDir, "%s is not a MetaStore data directory: the file %s is missing", d.path, markerFile)
 	}
-	return exit.Errorf(exit.Empty, "the data directory %s is empty; there is nothing to check", d.path)
+	return exit.Errorf(exit.DataLost, "the data directory %s is empty; there is nothing to check", d.path)
 }
 
 // OpenEmpty opens a directory as the target of a restore; see RequireEmpty.
@@ -91,8 +91,8 @@ func RequireEmpty(f disk.FS, dir string) error {
 	if err := d.readMarker(); err == nil && d.marker != nil && d.marker.Restoring {
 		return nil
 	}
-	if i := slices.IndexFunc(names, isContent); i >= 0 {
-		return exit.Errorf(exit.Foreign, "the data directory %s is not empty: it contains %q; restore the snapshot into a new directory", dir, names[i])
+	if i := slices.IndexFunc(names, impliesInUse); i >= 0 {
+		return exit.Errorf(exit.WrongDataDir, "the data directory %s is not empty: it contains %q; restore the snapshot into a new directory", dir, names[i])
 	}
 	return nil
 }

@@ -57,7 +57,7 @@ type Dir struct {
 // Open creates the data directory if necessary, locks it and reads its marker. It writes nothing to an etcd
 // data directory, not even a lock file. Use CheckConfig to verify that the directory belongs to this member.
 func Open(f disk.FS, dir string) (*Dir, error) {
-	if err := refuseEtcd(f, dir); err != nil {
+	if err := rejectEtcdDir(f, dir); err != nil {
 		return nil, err
 	}
 	if err := f.MkdirAll(dir); err != nil {
@@ -105,7 +105,7 @@ func (d *Dir) Clear() error {
 		return fmt.Errorf("clear the data directory: %w", err)
 	}
 	for _, n := range names {
-		if !holdsData(n) {
+		if !isDataEntry(n) {
 			continue
 		}
 		if err := d.fs.RemoveAll(path.Join(d.path, n)); err != nil {

@@ -13,7 +13,7 @@ import (
 )
 
 // Clear removes what a restore or a first start has left for all groups, and nothing else.
-func TestClearKnowsAllEngines(t *testing.T) {
+func TestClearRemovesAllEngines(t *testing.T) {
 	d := &Dir{fs: memdisk.New(1), path: "data"}
 	for _, n := range []string{"log", "engine", "engine-2", "engine-17", "engine-old", "fixtures", "lost+found"} {
 		if err := d.fs.MkdirAll("data/" + n + "/1"); err != nil {
@@ -93,7 +93,7 @@ func (f beforeLock) Lock(name string) (io.Closer, error) {
 func TestRestoreDoesNotOverwriteConcurrentOne(t *testing.T) {
 	other := &Dir{fs: memdisk.New(1), path: "data"}
 	_, err := OpenEmpty(beforeLock{other.fs, func() {
-		if err := other.Write(Marker{Format: 1, Ready: true}); err != nil {
+		if err := other.WriteMarker(Marker{Format: 1, Ready: true}); err != nil {
 			t.Fatal(err)
 		}
 	}}, "data")

@@ -13,18 +13,18 @@ import (
 
 // rejectEtcdDir rejects a directory that has member/snap/db but no MetaStore data. The error explains how to
 // start with the data that the file represents.
-func refuseEtcd(f disk.FS, dir string) error {
+func rejectEtcdDir(f disk.FS, dir string) error {
 	if names, err := f.List(path.Join(dir, snapDir)); err != nil || !slices.Contains(names, placeholderFile) {
 		return nil // Open reports problems with any other directory
 	}
-	if names, err := f.List(dir); err != nil || slices.Contains(names, markerFile) || slices.ContainsFunc(names, holdsData) {
+	if names, err := f.List(dir); err != nil || slices.Contains(names, markerFile) || slices.ContainsFunc(names, isDataEntry) {
 		return nil // likewise left to Open
 	}
 	d := &Dir{fs: f, path: dir}
 	if p, err := d.readPlaceholder(); err == nil && p != nil {
-		return exit.Errorf(exit.Foreign, "%s contains only the member/ subdirectory of a data directory, but %s. %s", dir, dataIsElsewhere, d.adviceFor(p))
+		return exit.Errorf(exit.WrongDataDir, "%s contains only the member/ subdirectory of a data directory, but %s. %s", dir, dataIsElsewhere, d.adviceFor(p))
 	}
-	return exit.Errorf(exit.Foreign, "the data directory %s belongs to etcd; to start with its data, shut etcd down gracefully "+
+	return exit.Errorf(exit.WrongDataDir, "the data directory %s belongs to etcd; to start with its data, shut etcd down gracefully "+
 		"and create a new data directory: metastore snapshot restore %s --skip-hash-check --data-dir=NEW",
 		dir, path.Join(dir, snapDir, placeholderFile))
 }
@@ -33,19 +33,19 @@ func refuseEtcd(f disk.FS, dir string) error {
 // while etcd's default directory is not empty: the member is then meant to replace etcd and must not start
 // empty.
 func Default(f disk.FS, name string) (string, error) {
-	own, etcds := name+".metastore", name+".etcd"
-	if names, err := f.List(own); err == nil && slices.Contains(names, markerFile) {
-		return own, nil
+	dir, etcdDir := name+".metastore", name+".etcd"
+	if names, err := f.List(dir); err == nil && slices.Contains(names, markerFile) {
+		return dir, nil
 	}
-	names, err := f.List(etcds)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !slices.ContainsFunc(names, isContent) {
-		return own, nil
+	names, err := f.List(etcdDir)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !slices.ContainsFunc(names, impliesInUse) {
+		return dir, nil
 	}
 	advice := fmt.Sprintf("to migrate its data, shut etcd down gracefully and run, with this member's flags: metastore snapshot "+
 		"restore %s --skip-hash-check --data-dir=%s",
-		quote(etcds, snapDir, placeholderFile), quote(own))
+		quote(etcdDir, snapDir, placeholderFile), quote(dir))
 	if slices.Contains(names, markerFile) {
-		advice = "it holds data of MetaStore, which --data-dir=" + quote(etcds) + " serves"
+		advice = "it holds data of MetaStore, which --data-dir=" + quote(etcdDir) + " serves"
 	}
-	return "", exit.Errorf(exit.Foreign, "--data-dir is not set, and etcd's default data directory %s exists; %s\nTo start empty instead, set --data-dir=%s", etcds, advice, quote(own))
+	return "", exit.Errorf(exit.WrongDataDir, "--data-dir is not set, and etcd's default data directory %s exists; %s\nTo start empty instead, set --data-dir=%s", etcdDir, advice, quote(dir))
 }

@@ -7,7 +7,7 @@ import (
 
 // ignoredFiles lists names that operating systems and tools may leave in any directory. They hold no data. A
 // trailing asterisk matches any suffix.
-var leftovers = []string{
+var ignoredFiles = []string{
 	"lost+found", "aquota.user", "aquota.group", ".nfs*", ".fuse_hidden*", ".snapshot", ".snapshots", ".zfs", // file systems
 	".gitkeep", ".gitignore", ".gitattributes", ".keep", ".placeholder", ".empty", // version control
 	".DS_Store", "._*", ".localized", ".fseventsd", ".Spotlight-V100", ".Trashes", ".TemporaryItems", // macOS
@@ -16,8 +16,8 @@ var leftovers = []string{
 }
 
 // isIgnoredFile reports whether a directory that contains an entry with this name still counts as empty.
-func isLeftover(name string) bool {
-	return slices.ContainsFunc(leftovers, func(l string) bool {
+func isIgnoredFile(name string) bool {
+	return slices.ContainsFunc(ignoredFiles, func(l string) bool {
 		if prefix, ok := strings.CutSuffix(l, "*"); ok {
 			return strings.HasPrefix(name, prefix)
 		}

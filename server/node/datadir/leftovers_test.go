@@ -12,7 +12,7 @@ import (
 
 // A snapshot can be restored into a directory that contains only ignored files. A new member also tolerates
 // other files, but not etcd's.
-func TestLeftoversAreNobodysData(t *testing.T) {
+func TestIgnoredFilesCountAsEmpty(t *testing.T) {
 	for name, unused := range map[string]bool{
 		".gitkeep": true, "lost+found": true, ".DS_Store": true, "._data": true, ".nfs000000000000a1": true, ".Trash-1000": true,
 		"thumbs.db": true, "System Volume Information": true, ".snapshot": true,
@@ -25,11 +25,11 @@ func TestLeftoversAreNobodysData(t *testing.T) {
 			}
 		}
 		var coded *exit.Error
-		if err := RequireEmpty(disk.OS(), dir); (err == nil) != unused || err != nil && (!errors.As(err, &coded) || coded.Code != exit.Foreign) {
+		if err := RequireEmpty(disk.OS(), dir); (err == nil) != unused || err != nil && (!errors.As(err, &coded) || coded.Code != exit.WrongDataDir) {
 			t.Errorf("a restore beside %q: %v", name, err)
 		}
 		d, err := Open(disk.OS(), dir)
-		if (err == nil) != (name != "member") || err != nil && (!errors.As(err, &coded) || coded.Code != exit.Foreign) {
+		if (err == nil) != (name != "member") || err != nil && (!errors.As(err, &coded) || coded.Code != exit.WrongDataDir) {
 			t.Errorf("a start beside %q: %v", name, err)
 		}
 		if err == nil {

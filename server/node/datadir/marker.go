@@ -49,16 +49,16 @@ type Marker struct {
 	Restoring bool `json:"restoring,omitempty"`
 	// ForceToken is the latest value of --force-new-cluster-once that was either used to force a new cluster
 	// or already set on the first start.
-	Forced string `json:"forced,omitempty"`
+	ForceToken string `json:"forced,omitempty"`
 	// ForceInProgress is true while a new cluster is being forced across several groups. Some groups may
 	// still have other members, so the next start must finish the operation.
-	Forcing bool `json:"forcing,omitempty"`
+	ForceInProgress bool `json:"forcing,omitempty"`
 	// BootstrappedAlone is true if this member bootstrapped a single-member cluster in this directory.
-	Alone bool `json:"alone,omitempty"`
+	BootstrappedAlone bool `json:"alone,omitempty"`
 	// UnknownPeerID is the hexadecimal ID of a member of the same cluster that contacted this member although
 	// this member's state lists only itself. That proves that this member lost its data and bootstrapped
 	// again in this directory. The member then refuses to start here unless it forces a new cluster.
-	StrangerID string `json:"stranger_id,omitempty"`
+	UnknownPeerID string `json:"stranger_id,omitempty"`
 	// NoVoteTerm is the highest term in which this member must not vote; see the admission check in package
 	// node.
 	NoVoteTerm uint64 `json:"no_vote_term,omitempty"`
@@ -89,14 +89,14 @@ func (d *Dir) Marker() Marker {
 }
 
 // HasMarker reports whether the directory has a marker, which means that a member has used it.
-func (d *Dir) Used() bool {
+func (d *Dir) HasMarker() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.marker != nil
 }
 
 // WriteMarker atomically replaces the marker.
-func (d *Dir) Write(m Marker) error {
+func (d *Dir) WriteMarker(m Marker) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.write(m)
@@ -104,7 +104,7 @@ func (d *Dir) Write(m Marker) error {
 
 // UpdateMarker calls change on a copy of the marker and stores the result, unless change returns an error.
 // Updates are serialized.
-func (d *Dir) Change(change func(*Marker) error) error {
+func (d *Dir) UpdateMarker(change func(*Marker) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	m := *d.marker
@@ -115,13 +115,13 @@ func (d *Dir) Change(change func(*Marker) error) error {
 }
 
 // CheckConfig returns an error if the directory's storage engine or cluster token does not match c.
-func (d *Dir) Match(c *config.Config) error {
+func (d *Dir) CheckConfig(c *config.Config) error {
 	m := d.Marker()
 	if m.Engine != c.StorageEngine {
-		return exit.Errorf(exit.Foreign, "the data directory %s was written by the %s engine, not by --storage-engine=%s", d.path, m.Engine, c.StorageEngine)
+		return exit.Errorf(exit.WrongDataDir, "the data directory %s was written by the %s engine, not by --storage-engine=%s", d.path, m.Engine, c.StorageEngine)
 	}
 	if c.InitialTokenExplicit && m.Token != c.Token() {
-		return exit.Errorf(exit.Foreign, "the data directory %s belongs to the cluster with the token %q, not to --initial-cluster-token=%s", d.path, m.Token, c.Token())
+		return exit.Errorf(exit.WrongDataDir, "the data directory %s belongs to the cluster with the token %q, not to --initial-cluster-token=%s", d.path, m.Token, c.Token())
 	}
 	return nil
 }
@@ -158,7 +158,7 @@ func (d *Dir) readMarker() error {
 		return exit.Errorf(exit.Corrupt, "%s is not readable: %w; restore the file or replace this member", name, err)
 	}
 	if m.Format > int(state.NewestLevel) {
-		return exit.Errorf(exit.Newer, "the data directory %s has format %d, but this version supports only up to %d; run a newer version", d.path, m.Format, state.NewestLevel)
+		return exit.Errorf(exit.VersionTooOld, "the data directory %s has format %d, but this version supports only up to %d; run a newer version", d.path, m.Format, state.NewestLevel)
 	}
 	d.marker = &m
 	return nil

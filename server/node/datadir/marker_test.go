@@ -49,13 +49,13 @@ func FuzzMarker(f *testing.F) {
 		d := fuzzDataDir(t, content)
 		if err := d.readMarker(); err != nil {
 			var coded *exit.Error
-			if !errors.As(err, &coded) || coded.Code != exit.Corrupt && coded.Code != exit.Newer {
+			if !errors.As(err, &coded) || coded.Code != exit.Corrupt && coded.Code != exit.VersionTooOld {
 				t.Fatalf("%q: %v", content, err)
 			}
 			return
 		}
 		want := *d.marker
-		if err := d.Write(want); err != nil {
+		if err := d.WriteMarker(want); err != nil {
 			t.Fatal(err)
 		}
 		if err := d.readMarker(); err != nil || !reflect.DeepEqual(*d.marker, want) {
@@ -70,7 +70,7 @@ func FuzzMarker(f *testing.F) {
 func FuzzMarkerDamage(f *testing.F) {
 	d := &Dir{fs: memdisk.New(1), path: "/data"}
 	want := Marker{Format: int(state.FirstLevel), Engine: config.EngineMemory, ClusterID: "c1", MemberID: "a1", Token: "t", Starts: 3, Ready: true}
-	err := errors.Join(d.fs.MkdirAll(d.path), d.Write(want))
+	err := errors.Join(d.fs.MkdirAll(d.path), d.WriteMarker(want))
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -24,7 +24,7 @@ const dataIsElsewhere = "unlike etcd, MetaStore keeps its data next to member/, 
 // anything.
 func (d *Dir) checkMemberDir() error {
 	m := d.Marker()
-	if !d.Used() || m.Restoring {
+	if !d.HasMarker() || m.Restoring {
 		return nil
 	}
 	p, err := d.readPlaceholder()
@@ -43,7 +43,7 @@ func (d *Dir) checkMemberDir() error {
 	default:
 		problem = fmt.Sprintf("is from another data directory or an earlier start, but %s. %s", dataIsElsewhere, d.adviceFor(p))
 	}
-	return exit.Errorf(exit.Foreign, "%s %s\nTo keep the previous data instead, run: %s", path.Join(d.path, memberDir), problem, d.keepCommand())
+	return exit.Errorf(exit.WrongDataDir, "%s %s\nTo keep the previous data instead, run: %s", path.Join(d.path, memberDir), problem, d.keepCommand())
 }
 
 // adviceFor explains how to serve the data that belongs to another directory's placeholder.
@@ -54,7 +54,7 @@ func (d *Dir) adviceFor(p *placeholder) string {
 			continue
 		}
 		command := fmt.Sprintf("mv %s %s", origin.dataPaths(), quote(d.path))
-		if d.Used() {
+		if d.HasMarker() {
 			command = d.moveAsideCommand() + " && " + command
 		}
 		return fmt.Sprintf("Its data is still in %s. To serve that data, run: %s", dir, command)
@@ -69,9 +69,9 @@ func (d *Dir) replaceCommand() string {
 
 // moveAsideCommand returns a shell command that moves the data and the extra entries to a new directory. It
 // does not move the data directory itself, which may be a mount point and may contain the user's files.
-func (d *Dir) moveAsideCommand(more ...string) string {
+func (d *Dir) moveAsideCommand(extra ...string) string {
 	aside := quote(d.asidePath(d.Marker().Placeholder))
-	return fmt.Sprintf("mkdir -p %s && mkdir %s && mv %s %s", quote(d.path, asideDir), aside, d.dataPaths(more...), aside)
+	return fmt.Sprintf("mkdir -p %s && mkdir %s && mv %s %s", quote(d.path, asideDir), aside, d.dataPaths(extra...), aside)
 }
 
 // keepCommand returns a shell command that writes a placeholder matching the marker.
@@ -99,11 +99,11 @@ func (d *Dir) asidePath(id string) string {
 
 // dataPaths returns the shell-quoted paths of the marker, the WAL, the engines and those extra entries that
 // exist.
-func (d *Dir) dataPaths(more ...string) string {
+func (d *Dir) dataPaths(extra ...string) string {
 	names, _ := d.fs.List(d.path) // the directory was just read
 	var paths []string
 	for _, n := range names {
-		if n == markerFile || holdsData(n) || slices.Contains(more, n) {
+		if n == markerFile || isDataEntry(n) || slices.Contains(extra, n) {
 			paths = append(paths, quote(d.path, n))
 		}
 	}

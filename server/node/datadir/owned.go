@@ -10,14 +10,14 @@ import (
 // ClassifyEntries splits the entries of a data directory into those that a member creates (children before
 // parents) and those that are or contain anything else. Only the former may be deleted. The paths are
 // relative to dir, whose marker may be corrupt or missing.
-func Owned(f disk.FS, dir string) (owned, foreign []string, err error) {
+func ClassifyEntries(f disk.FS, dir string) (owned, foreign []string, err error) {
 	names, err := f.List(dir)
 	if err != nil {
 		return nil, nil, err
 	}
 	d := &Dir{fs: f, path: dir}
 	for _, n := range names {
-		inside, all := d.owned(n)
+		inside, all := d.ownedPaths(n)
 		if owned = append(owned, inside...); !all {
 			foreign = append(foreign, n)
 		}
@@ -26,7 +26,7 @@ func Owned(f disk.FS, dir string) (owned, foreign []string, err error) {
 }
 
 // ownedPaths returns the paths at or below name that a member created. all is true if there are no others.
-func (d *Dir) owned(name string) (paths []string, all bool) {
+func (d *Dir) ownedPaths(name string) (paths []string, all bool) {
 	switch name {
 	case lockFile, markerFile, newMarkerFile, snapDir + "/" + placeholderFile + ".new", FixturesDir + "/client", FixturesDir + "/peer":
 		all = true
@@ -37,11 +37,11 @@ func (d *Dir) owned(name string) (paths []string, all bool) {
 		children, err := d.fs.List(path.Join(d.path, name))
 		all = err == nil
 		for _, child := range children {
-			inside, ok := d.owned(path.Join(name, child))
+			inside, ok := d.ownedPaths(path.Join(name, child))
 			paths, all = append(paths, inside...), all && ok
 		}
 	default:
-		all = holdsData(name) || path.Dir(name) == tmpDir && tmpFile.MatchString(path.Base(name))
+		all = isDataEntry(name) || path.Dir(name) == tmpDir && tmpFile.MatchString(path.Base(name))
 	}
 	if all {
 		paths = append(paths, name)
@@ -51,12 +51,12 @@ func (d *Dir) owned(name string) (paths []string, all bool) {
 
 // IsEmptyOrDataDir reports whether the results of ClassifyEntries describe an empty directory or a data
 // directory, which may be corrupt or partly initialized.
-func Recognize(owned, foreign []string) bool {
+func IsEmptyOrDataDir(owned, foreign []string) bool {
 	has := func(name string) bool { return slices.Contains(owned, name) }
 	hasEngine := slices.ContainsFunc(owned, isEngineDir)
 	if has(markerFile) || has(logDir) && hasEngine {
 		return true
 	}
 	// Many unrelated directories have a log/ subdirectory, so it proves nothing by itself.
-	return !slices.ContainsFunc(foreign, isContent) && (!has(logDir) || has(lockFile))
+	return !slices.ContainsFunc(foreign, impliesInUse) && (!has(logDir) || has(lockFile))
 }

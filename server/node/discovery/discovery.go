@@ -18,23 +18,23 @@ import (
 
 // discover fills in InitialCluster from DNS or from a discovery cluster, if either is configured.
 func discover(ctx context.Context, c *config.Config) error {
-	var found string
+	var initialCluster string
 	var err error
 	switch {
 	case c.InitialCluster != "": // configured explicitly, or already discovered
 		return nil
 	case c.Discovery.SRV != "":
-		found, err = discoverSRV(c)
+		initialCluster, err = discoverSRV(c)
 	case len(c.Discovery.Spec.Endpoints) > 0 && c.InitialClusterState == "new":
-		found, err = discoverMembers(ctx, c)
+		initialCluster, err = discoverMembers(ctx, c)
 	default:
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	c.Logger.Info("discovered the initial members", "initial-cluster", found)
-	c.InitialCluster = found
+	c.Logger.Info("discovered the initial members", "initial-cluster", initialCluster)
+	c.InitialCluster = initialCluster
 	return nil
 }
 
@@ -48,12 +48,12 @@ func discoverSRV(c *config.Config) (string, error) {
 	var members []string
 	var errs []error
 	for _, s := range []struct{ scheme, service string }{{"https", "etcd-server-ssl"}, {"http", "etcd-server"}} {
-		found, err := srv.GetCluster(s.scheme, s.service+suffix, c.Name, d.SRV, types.URLs(c.AdvertisePeerURLs))
+		records, err := srv.GetCluster(s.scheme, s.service+suffix, c.Name, d.SRV, types.URLs(c.AdvertisePeerURLs))
 		if err != nil {
 			errs = append(errs, err)
 			continue
 		}
-		members = append(members, found...)
+		members = append(members, records...)
 	}
 	if len(members) == 0 {
 		return "", fmt.Errorf("error setting up initial cluster: %w", errors.Join(errs...))

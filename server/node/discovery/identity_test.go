@@ -22,8 +22,8 @@ func TestJoinerThatHasVoted(t *testing.T) {
 		t.Errorf("a new voter: %v", err)
 	}
 	self.Started = true
-	var coded *exit.Error
-	if err := find(); !errors.As(err, &coded) || coded.Code != exit.Empty {
+	var exitErr *exit.Error
+	if err := find(); !errors.As(err, &exitErr) || exitErr.Code != exit.DataLost {
 		t.Errorf("a voter that has taken part: %v", err)
 	}
 	self.Learner = true

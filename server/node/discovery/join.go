@@ -18,13 +18,13 @@ import (
 
 const (
 	// joinTimeout is how long a joining member keeps asking the other members for its ID.
-	joinTimeout = 20 * time.Second
-	joinRetry   = 300 * time.Millisecond
+	joinTimeout       = 20 * time.Second
+	joinRetryInterval = 300 * time.Millisecond
 )
 
 // DataLostError returns the error for a member that has started before but whose data is gone.
-func LostData(c *config.Config, member string) error {
-	return exit.Errorf(exit.Empty, "the data directory %s is empty, but member %s has started before and its data is gone; "+
+func DataLostError(c *config.Config, member string) error {
+	return exit.Errorf(exit.DataLost, "the data directory %s is empty, but member %s has started before and its data is gone; "+
 		"remove the member from the cluster and add it again", c.DataDir, member)
 }
 
@@ -32,11 +32,11 @@ func LostData(c *config.Config, member string) error {
 // and is identified by its peer URLs.
 func join(ctx context.Context, c *config.Config, dialer peer.Dialer, others []string) (Identity, error) {
 	if len(others) == 0 {
-		return Identity{}, exit.Errorf(exit.Empty, "the data directory %s is empty, and --initial-cluster=%s names no other member "+
+		return Identity{}, exit.Errorf(exit.DataLost, "the data directory %s is empty, and --initial-cluster=%s names no other member "+
 			"to join (--initial-cluster-state=existing); restore the data, or list the other members", c.DataDir, c.InitialCluster)
 	}
 	var id Identity
-	err := askCluster(ctx, c, dialer, others, func(info peer.ClusterInfo) (err error) {
+	err := pollCluster(ctx, c, dialer, others, func(info peer.ClusterInfo) (err error) {
 		id, err = findSelf(c, info)
 		return err
 	})
@@ -45,24 +45,24 @@ func join(ctx context.Context, c *config.Config, dialer peer.Dialer, others []st
 
 // pollCluster queries the other members until handle accepts a response. It stops early if handle returns an
 // exit.Error.
-func askCluster(ctx context.Context, c *config.Config, dialer peer.Dialer, others []string, use func(peer.ClusterInfo) error) error {
+func pollCluster(ctx context.Context, c *config.Config, dialer peer.Dialer, others []string, handle func(peer.ClusterInfo) error) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	for {
 		info, err := peer.FetchCluster(ctx, dialer, others)
 		if err == nil {
-			err = use(info)
+			err = handle(info)
 		}
 		if errors.Is(err, peer.ErrTooOld) {
-			err = &exit.Error{Code: exit.Newer, Err: err}
+			err = &exit.Error{Code: exit.VersionTooOld, Err: err}
 		}
-		var coded *exit.Error
-		if err == nil || errors.As(err, &coded) {
+		var exitErr *exit.Error
+		if err == nil || errors.As(err, &exitErr) {
 			return err
 		}
 		c.Logger.Info("waiting to join the cluster", "reason", err.Error())
 		select {
-		case <-time.After(joinRetry):
+		case <-time.After(joinRetryInterval):
 		case <-ctx.Done():
 			return fmt.Errorf("join the cluster: %w", err)
 		}
@@ -71,19 +71,19 @@ func askCluster(ctx context.Context, c *config.Config, dialer peer.Dialer, other
 
 // FetchPeerURLs returns the members' peer URLs by ID, for a data directory with the given marker. A joining
 // member needs them to respond to the leader until it has received the state, which contains them.
-func Contacts(ctx context.Context, c *config.Config, dialer peer.Dialer, marker datadir.Marker) (map[uint64][]string, error) {
+func FetchPeerURLs(ctx context.Context, c *config.Config, dialer peer.Dialer, marker datadir.Marker) (map[uint64][]string, error) {
 	_, others, err := initialPeers(ctx, c)
 	if err != nil {
 		return nil, err
 	}
 	if len(others) == 0 {
-		return nil, exit.Errorf(exit.Empty, "the data directory %s holds no state, and --initial-cluster=%s names no other member "+
+		return nil, exit.Errorf(exit.DataLost, "the data directory %s holds no state, and --initial-cluster=%s names no other member "+
 			"that could send it; list the other members, or remove this member from the cluster and add it again", c.DataDir, c.InitialCluster)
 	}
 	urls := map[uint64][]string{}
-	err = askCluster(ctx, c, dialer, others, func(info peer.ClusterInfo) error {
+	err = pollCluster(ctx, c, dialer, others, func(info peer.ClusterInfo) error {
 		if info.ClusterID != marker.ClusterID {
-			return exit.Errorf(exit.Foreign, "the data directory %s belongs to cluster %s, but the members in --initial-cluster belong to %s", c.DataDir, marker.ClusterID, info.ClusterID)
+			return exit.Errorf(exit.WrongDataDir, "the data directory %s belongs to cluster %s, but the members in --initial-cluster belong to %s", c.DataDir, marker.ClusterID, info.ClusterID)
 		}
 		for _, m := range info.Members {
 			id, err := strconv.ParseUint(m.ID, 16, 64)
@@ -91,7 +91,7 @@ func Contacts(ctx context.Context, c *config.Config, dialer peer.Dialer, marker 
 				return fmt.Errorf("the cluster returned the invalid member ID %q", m.ID)
 			}
 			if m.ID == marker.MemberID && m.Name != "" {
-				return LostData(c, m.ID) // the marker exists, but the state is gone
+				return DataLostError(c, m.ID) // the marker exists, but the state is gone
 			}
 			urls[id] = m.PeerURLs
 		}
@@ -109,8 +109,8 @@ func findSelf(c *config.Config, info peer.ClusterInfo) (Identity, error) {
 		if !slices.Equal(urls, own) {
 			continue
 		}
-		if m.Name != "" || m.Started && !mayForget(m, info.Members) {
-			return Identity{}, LostData(c, m.ID)
+		if m.Name != "" || m.Started && !canRejoinEmpty(m, info.Members) {
+			return Identity{}, DataLostError(c, m.ID)
 		}
 		cluster, err1 := strconv.ParseUint(info.ClusterID, 16, 64)
 		member, err2 := strconv.ParseUint(m.ID, 16, 64)
@@ -129,7 +129,7 @@ func findSelf(c *config.Config, info peer.ClusterInfo) (Identity, error) {
 // may start again with an empty data directory. A learner has no vote to forget. With two voters, the other
 // voter has every committed entry, and could not remove this member anyway because that needs both votes. If
 // the leader knows that the member had entries, package replica stops the member; see ErrDataLost.
-func mayForget(m peer.MemberInfo, members []peer.MemberInfo) bool {
+func canRejoinEmpty(m peer.MemberInfo, members []peer.MemberInfo) bool {
 	voters := 0
 	for _, other := range members {
 		if !other.Learner {

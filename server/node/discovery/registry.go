@@ -30,8 +30,8 @@ const (
 	registryPrefix = "/_etcd/registry"
 	// registryInitialBackoff is the delay after the first failure. It doubles with each further failure, up
 	// to registryMaxBackoff.
-	registryRetry    = time.Second
-	registryRetryMax = 16 * time.Second
+	registryInitialBackoff = time.Second
+	registryMaxBackoff     = 16 * time.Second
 )
 
 // registry is a client of the discovery cluster, in which the initial members of a new cluster find each
@@ -40,11 +40,11 @@ const (
 //	/_etcd/registry/TOKEN/_config/size      the expected number of members
 //	/_etcd/registry/TOKEN/members/ID        name=URL,name=URL of one member
 type registry struct {
-	c       *clientv3.Client
+	client  *clientv3.Client
 	prefix  string
-	self    string // this member's key
+	selfKey string // this member's key
 	timeout time.Duration
-	l       *slog.Logger
+	log     *slog.Logger
 }
 
 func openRegistry(d config.Discovery, id string, l *slog.Logger) (*registry, error) {
@@ -57,32 +57,32 @@ func openRegistry(d config.Discovery, id string, l *slog.Logger) (*registry, err
 		return nil, err
 	}
 	prefix := path.Join(registryPrefix, d.Token)
-	return &registry{c: c, prefix: prefix, self: path.Join(prefix, "members", id), timeout: d.Spec.RequestTimeout, l: l}, nil
+	return &registry{client: c, prefix: prefix, selfKey: path.Join(prefix, "members", id), timeout: d.Spec.RequestTimeout, log: l}, nil
 }
 
 func (r *registry) close() {
-	if err := r.c.Close(); err != nil {
-		r.l.Debug("failed to close the connection to the discovery cluster", "error", err)
+	if err := r.client.Close(); err != nil {
+		r.log.Debug("failed to close the connection to the discovery cluster", "error", err)
 	}
 }
 
 // join registers this member, waits until all members have registered, and returns the member list.
 func (r *registry) join(ctx context.Context, self string) (string, error) {
-	if _, err := r.look(ctx); err != nil { // fails before the Put if the cluster is full
+	if _, err := r.read(ctx); err != nil { // fails before the Put if the cluster is full
 		return "", err
 	}
-	err := r.again(ctx, func(ctx context.Context) error {
-		_, err := r.c.Put(ctx, r.self, self)
+	err := r.retry(ctx, func(ctx context.Context) error {
+		_, err := r.client.Put(ctx, r.selfKey, self)
 		return err
 	})
 	if err != nil {
 		return "", err
 	}
-	view, err := r.look(ctx)
+	view, err := r.read(ctx)
 	for err == nil && len(view.members) < view.size {
-		r.l.Info("waiting for peers from discovery service", "cluster-size", view.size, "found-peers", len(view.members))
+		r.log.Info("waiting for peers from discovery service", "cluster-size", view.size, "found-peers", len(view.members))
 		if err = r.wait(ctx, view.rev); err == nil {
-			view, err = r.look(ctx)
+			view, err = r.read(ctx)
 		}
 	}
 	if err != nil {
@@ -92,19 +92,19 @@ func (r *registry) join(ctx context.Context, self string) (string, error) {
 }
 
 // registryState is the registry's content at one revision. Members are in registration order.
-type registered struct {
+type registryState struct {
 	members []string
 	size    int
 	rev     int64
 }
 
 // read reads the registry. It fails if the cluster is already full without this member.
-func (r *registry) look(ctx context.Context) (view registered, err error) {
-	err = r.again(ctx, func(ctx context.Context) error {
+func (r *registry) read(ctx context.Context) (view registryState, err error) {
+	err = r.retry(ctx, func(ctx context.Context) error {
 		if view.size, err = r.size(ctx); err != nil {
 			return err
 		}
-		resp, err := r.c.Get(ctx, path.Join(r.prefix, "members"), clientv3.WithPrefix())
+		resp, err := r.client.Get(ctx, path.Join(r.prefix, "members"), clientv3.WithPrefix())
 		if err != nil {
 			return err
 		}
@@ -117,7 +117,7 @@ func (r *registry) look(ctx context.Context) (view registered, err error) {
 			}
 			view.members = append(view.members, strings.TrimSpace(string(kv.Value)))
 		}
-		own := slices.IndexFunc(kvs, func(kv *mvccpb.KeyValue) bool { return string(kv.Key) == r.self })
+		own := slices.IndexFunc(kvs, func(kv *mvccpb.KeyValue) bool { return string(kv.Key) == r.selfKey })
 		if own >= view.size || own < 0 && len(kvs) >= view.size {
 			return errFullCluster
 		}
@@ -127,7 +127,7 @@ func (r *registry) look(ctx context.Context) (view registered, err error) {
 }
 
 func (r *registry) size(ctx context.Context) (int, error) {
-	resp, err := r.c.Get(ctx, path.Join(r.prefix, "_config/size"))
+	resp, err := r.client.Get(ctx, path.Join(r.prefix, "_config/size"))
 	if err != nil {
 		return 0, err
 	}
@@ -145,7 +145,7 @@ func (r *registry) size(ctx context.Context) (int, error) {
 func (r *registry) wait(ctx context.Context, rev int64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for resp := range r.c.Watch(ctx, path.Join(r.prefix, "members"), clientv3.WithPrefix(), clientv3.WithRev(rev+1)) {
+	for resp := range r.client.Watch(ctx, path.Join(r.prefix, "members"), clientv3.WithPrefix(), clientv3.WithRev(rev+1)) {
 		if resp.CompactRevision != 0 {
 			return nil
 		}
@@ -160,15 +160,15 @@ func (r *registry) wait(ctx context.Context, rev int64) error {
 }
 
 // retry repeats a request until it succeeds or fails permanently.
-func (r *registry) again(ctx context.Context, request func(context.Context) error) error {
-	for wait := registryRetry; ; wait = min(2*wait, registryRetryMax) {
+func (r *registry) retry(ctx context.Context, request func(context.Context) error) error {
+	for wait := registryInitialBackoff; ; wait = min(2*wait, registryMaxBackoff) {
 		attempt, cancel := context.WithTimeout(ctx, r.timeout)
 		err := request(attempt)
 		cancel()
 		if err == nil || errors.Is(err, errSizeNotFound) || errors.Is(err, errBadSize) || errors.Is(err, errFullCluster) {
 			return err
 		}
-		r.l.Warn("retry connecting to discovery service", "error", err, "backoff", wait.String())
+		r.log.Warn("retry connecting to discovery service", "error", err, "backoff", wait.String())
 		select {
 		case <-time.After(wait):
 		case <-ctx.Done():

@@ -15,15 +15,15 @@ import (
 
 // These exit codes tell scripts and administrators which action to take.
 const (
-	Failure = 1 // any other error
-	Usage   = 2 // a flag or the config file is not valid
-	Empty   = 3 // the data directory is empty, but this member has started before
-	Foreign = 4 // the data directory does not belong to this member
-	Newer   = 5 // the data directory was written by a newer version
-	Locked  = 6 // another process is using the data directory
-	Corrupt = 7 // the stored data is corrupt
-	Removed = 8 // this member was removed from the cluster
-	Full    = 9 // the data directory's volume is full
+	Failure       = 1 // any other error
+	Usage         = 2 // a flag or the config file is not valid
+	DataLost      = 3 // the data directory is empty, but this member has started before
+	WrongDataDir  = 4 // the data directory does not belong to this member
+	VersionTooOld = 5 // the data directory was written by a newer version
+	Locked        = 6 // another process is using the data directory
+	Corrupt       = 7 // the stored data is corrupt
+	Removed       = 8 // this member was removed from the cluster
+	DiskFull      = 9 // the data directory's volume is full
 )
 
 // Error is an error that carries a process exit code.
@@ -43,18 +43,18 @@ func Errorf(code int, format string, args ...any) error {
 
 // WithCode attaches the matching exit code to a storage error. Other errors are returned unchanged.
 func WithCode(err error) error {
-	var coded *Error
+	var exitErr *Error
 	switch {
-	case errors.As(err, &coded):
+	case errors.As(err, &exitErr):
 		return err
-	case errors.Is(err, engine.ErrCorrupt), errors.Is(err, wal.ErrCorrupt), errors.Is(err, replica.ErrLogBroken):
+	case errors.Is(err, engine.ErrCorrupt), errors.Is(err, wal.ErrCorrupt), errors.Is(err, replica.ErrLogInconsistent):
 		return Errorf(Corrupt, "%w; this member cannot start from its data: replace it", err)
 	case errors.Is(err, replica.ErrDataLost):
-		return Errorf(Empty, "%w; remove the member from the cluster and add it again", err)
+		return Errorf(DataLost, "%w; remove the member from the cluster and add it again", err)
 	case errors.Is(err, state.ErrUnknownCommand), errors.Is(err, state.ErrNewerLevel):
-		return Errorf(Newer, "%w; run a newer version", err)
+		return Errorf(VersionTooOld, "%w; run a newer version", err)
 	case disk.IsFull(err):
-		return &Error{Code: Full, Err: err}
+		return &Error{Code: DiskFull, Err: err}
 	}
 	return err
 }

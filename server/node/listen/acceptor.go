@@ -17,46 +17,46 @@ const (
 	handshakeTimeout = 10 * time.Second
 	// maxAcceptBackoff is the maximum delay after a temporary accept error, such as running out of file
 	// descriptors.
-	maxAcceptPause = time.Second
+	maxAcceptBackoff = time.Second
 )
 
 // tlsAcceptor accepts TLS connections from one listener and passes each to the server for the protocol
 // negotiated through ALPN.
 type tlsAcceptor struct {
-	l      net.Listener
-	config *tls.Config
-	log    *slog.Logger
-	failed func(*tls.Conn, error)
+	l                  net.Listener
+	config             *tls.Config
+	log                *slog.Logger
+	onHandshakeFailure func(*tls.Conn, error)
 	// verifyConn, if not nil, may reject a connection after its handshake.
-	check     func(context.Context, *tls.Conn) error
-	http2     *connQueue // nil where only HTTP/1 is served
-	http1     *connQueue // nil where only gRPC is served
-	ctx       context.Context
-	cancel    context.CancelFunc
-	shakings  sync.WaitGroup
-	closeOnce sync.Once
+	verifyConn func(context.Context, *tls.Conn) error
+	http2      *connQueue // nil where only HTTP/1 is served
+	http1      *connQueue // nil where only gRPC is served
+	ctx        context.Context
+	cancel     context.CancelFunc
+	handshakes sync.WaitGroup
+	closeOnce  sync.Once
 }
 
-func newTLSAcceptor(l net.Listener, c *tls.Config, log *slog.Logger, failed func(*tls.Conn, error)) *tlsAcceptor {
-	a := &tlsAcceptor{l: l, log: log, failed: failed, config: c}
+func newTLSAcceptor(l net.Listener, c *tls.Config, log *slog.Logger, onHandshakeFailure func(*tls.Conn, error)) *tlsAcceptor {
+	a := &tlsAcceptor{l: l, log: log, onHandshakeFailure: onHandshakeFailure, config: c}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	return a
 }
 
 // serve accepts connections until the listener is closed.
 func (a *tlsAcceptor) serve() error {
-	defer a.shakings.Wait()
+	defer a.handshakes.Wait()
 	defer a.cancel()
-	var pause time.Duration
+	var backoff time.Duration
 	for {
 		conn, err := a.l.Accept()
 		var ne net.Error
 		//nolint:staticcheck // SA1019: nothing else tells whether accept may be tried again
 		if errors.As(err, &ne) && ne.Temporary() {
-			pause = min(max(2*pause, 5*time.Millisecond), maxAcceptPause)
-			a.log.Warn("failed to accept a connection", "error", err, "pause", pause)
+			backoff = min(max(2*backoff, 5*time.Millisecond), maxAcceptBackoff)
+			a.log.Warn("failed to accept a connection", "error", err, "pause", backoff)
 			select {
-			case <-time.After(pause):
+			case <-time.After(backoff):
 				continue
 			case <-a.ctx.Done():
 				return net.ErrClosed
@@ -65,35 +65,35 @@ func (a *tlsAcceptor) serve() error {
 		if err != nil {
 			return err
 		}
-		pause = 0
-		a.shakings.Add(1)
+		backoff = 0
+		a.handshakes.Add(1)
 		go func() {
-			defer a.shakings.Done()
-			a.shake(conn)
+			defer a.handshakes.Done()
+			a.handshake(conn)
 		}()
 	}
 }
 
-func (a *tlsAcceptor) shake(conn net.Conn) {
+func (a *tlsAcceptor) handshake(conn net.Conn) {
 	ctx, cancel := context.WithTimeout(a.ctx, handshakeTimeout)
 	defer cancel()
 	t := tls.Server(conn, a.config)
 	err := t.HandshakeContext(ctx)
-	if err == nil && a.check != nil {
-		err = a.check(a.ctx, t)
+	if err == nil && a.verifyConn != nil {
+		err = a.verifyConn(a.ctx, t)
 	}
 	if err != nil {
 		if a.ctx.Err() == nil {
-			a.failed(t, err)
+			a.onHandshakeFailure(t, err)
 		}
 		_ = t.Close() // err has already been reported
 		return
 	}
-	to := a.http1
-	if to == nil || a.http2 != nil && t.ConnectionState().NegotiatedProtocol == protoHTTP2 {
-		to = a.http2
+	queue := a.http1
+	if queue == nil || a.http2 != nil && t.ConnectionState().NegotiatedProtocol == protoHTTP2 {
+		queue = a.http2
 	}
-	to.put(t)
+	queue.put(t)
 }
 
 // close closes the listener and cancels the handshakes in progress.

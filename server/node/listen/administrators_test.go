@@ -25,17 +25,17 @@ import (
 )
 
 // adminCAMember is a member whose administrators have their own CA.
-type administered struct {
+type adminCAMember struct {
 	*testMember
 	t *testing.T
 	// clients and admins are the initial CAs. file is the member's administrator CA bundle.
-	clients, admins *authority
+	clients, admins *testCA
 	file            string
 }
 
-func newAdministered(t *testing.T, change func(*config.Config)) *administered {
+func newAdminCAMember(t *testing.T, change func(*config.Config)) *adminCAMember {
 	t.Helper()
-	a := &administered{t: t, clients: newAuthority(t, "clients"), admins: newAuthority(t, "admins"), file: t.TempDir() + "/admins.crt"}
+	a := &adminCAMember{t: t, clients: newTestCA(t, "clients"), admins: newTestCA(t, "admins"), file: t.TempDir() + "/admins.crt"}
 	copyFiles(t, a.file, a.admins.file)
 	server := a.clients.issue("server", "server", func(c *x509.Certificate) { c.DNSNames = []string{"localhost", "*." + keyspaceDomain} })
 	a.testMember = startMember(t, func(c *config.Config) {
@@ -50,7 +50,7 @@ func newAdministered(t *testing.T, change func(*config.Config)) *administered {
 }
 
 // dialAs connects with a certificate for the given name.
-func (a *administered) as(of *authority, name string) *grpc.ClientConn {
+func (a *adminCAMember) dialAs(of *testCA, name string) *grpc.ClientConn {
 	c := of.issue(name, name, nil)
 	return a.tlsConn(a.t, "localhost", a.clients.client(&c))
 }
@@ -72,8 +72,8 @@ func wantRefused(t *testing.T, what string, err error) {
 // grants access to the keys of the default keyspace.
 func TestOnlyAdministratorsManage(t *testing.T) {
 	t.Parallel()
-	a := newAdministered(t, nil)
-	client, admin := a.as(a.clients, "client"), a.as(a.admins, "admin")
+	a := newAdminCAMember(t, nil)
+	client, admin := a.dialAs(a.clients, "client"), a.dialAs(a.admins, "admin")
 	for name, conn := range map[string]*grpc.ClientConn{"client": client, "administrator": admin} {
 		if err := read(t, conn); err != nil {
 			t.Errorf("a read of the %s: %v", name, err)
@@ -107,8 +107,8 @@ func TestOnlyAdministratorsManage(t *testing.T) {
 // The default keyspace's root user is an administrator, so only administrators may enable authentication.
 func TestClientsCannotMakeThemselvesAdministrators(t *testing.T) {
 	t.Parallel()
-	a := newAdministered(t, nil)
-	client, admin := a.as(a.clients, "client"), a.as(a.admins, "admin")
+	a := newAdminCAMember(t, nil)
+	client, admin := a.dialAs(a.clients, "client"), a.dialAs(a.admins, "admin")
 	users, ctx := pb.NewAuthClient(client), t.Context()
 	for _, name := range []string{"root", "client"} {
 		if _, err := users.UserAdd(ctx, &pb.AuthUserAddRequest{Name: name, Password: "secret"}); err != nil {
@@ -142,7 +142,7 @@ func TestClientsCannotMakeThemselvesAdministrators(t *testing.T) {
 	}
 	for name, err := range map[string]error{
 		"an administrator's certificate": create(ctx, admin, "a"),
-		"root's certificate":             create(ctx, a.as(a.clients, "root"), "b"),
+		"root's certificate":             create(ctx, a.dialAs(a.clients, "root"), "b"),
 		"root's token":                   create(metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, token.Token), client, "c"),
 	} {
 		if err != nil {
@@ -156,10 +156,10 @@ func TestClientsCannotMakeThemselvesAdministrators(t *testing.T) {
 
 // A change to the administrator CA bundle takes effect immediately, even for open connections and a running
 // export.
-func TestAdministratorsChange(t *testing.T) {
+func TestAdminCAIsReloaded(t *testing.T) {
 	t.Parallel()
-	a := newAdministered(t, nil)
-	next := newAuthority(t, "next")
+	a := newAdminCAMember(t, nil)
+	next := newTestCA(t, "next")
 	old, renewed := a.admins.issue("old", "admin", nil), next.issue("new", "admin", nil)
 	var shown atomic.Pointer[tls.Config]
 	shown.Store(a.clients.client(&old))
@@ -167,7 +167,7 @@ func TestAdministratorsChange(t *testing.T) {
 	config.GetClientCertificate = func(i *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		return shown.Load().GetClientCertificate(i)
 	}
-	admin, client := a.tlsConn(t, "localhost", config), a.as(a.clients, "client")
+	admin, client := a.tlsConn(t, "localhost", config), a.dialAs(a.clients, "client")
 	if err := create(t.Context(), admin, "a"); err != nil {
 		t.Fatal(err)
 	}
@@ -207,12 +207,12 @@ func TestAdministratorsChange(t *testing.T) {
 // If the members do not require client certificates, only administrators need one.
 func TestAdministratorsAmongClientsWithoutCertificates(t *testing.T) {
 	t.Parallel()
-	a := newAdministered(t, func(c *config.Config) { c.ClientTLS.TrustedCAFile, c.ClientTLS.ClientCertAuth = "", false })
-	admin := a.as(a.admins, "admin")
+	a := newAdminCAMember(t, func(c *config.Config) { c.ClientTLS.TrustedCAFile, c.ClientTLS.ClientCertAuth = "", false })
+	admin := a.dialAs(a.admins, "admin")
 	for name, client := range map[string]*grpc.ClientConn{
 		"a client without a certificate":  a.tlsConn(t, "localhost", a.clients.client(nil)),
-		"a client with a certificate":     a.as(a.clients, "client"),
-		"a client with an unknown issuer": a.as(newAuthority(t, "unknown"), "client"),
+		"a client with a certificate":     a.dialAs(a.clients, "client"),
+		"a client with an unknown issuer": a.dialAs(newTestCA(t, "unknown"), "client"),
 	} {
 		if err := read(t, client); err != nil {
 			t.Errorf("%s reads: %v", name, err)
@@ -242,11 +242,11 @@ func TestAdministratorsAmongClientsWithoutCertificates(t *testing.T) {
 // A restriction to allowed certificate names also applies to administrators.
 func TestNamesOfAdministrators(t *testing.T) {
 	t.Parallel()
-	a := newAdministered(t, func(c *config.Config) {
+	a := newAdminCAMember(t, func(c *config.Config) {
 		c.ClientTLS.TrustedCAFile, c.ClientTLS.ClientCertAuth, c.ClientTLS.AllowedCNs = "", false, []string{"ops"}
 	})
-	wantRefused(t, "another name", create(t.Context(), a.as(a.admins, "other"), "a"))
-	if err := create(t.Context(), a.as(a.admins, "ops"), "a"); err != nil {
+	wantRefused(t, "another name", create(t.Context(), a.dialAs(a.admins, "other"), "a"))
+	if err := create(t.Context(), a.dialAs(a.admins, "ops"), "a"); err != nil {
 		t.Error(err)
 	}
 }

@@ -17,47 +17,47 @@ import (
 // verified, so that CAs can be rotated without a restart. If the file is unreadable or contains no
 // certificate, the previous CAs stay in effect: a bad update must not disconnect members that trust each
 // other.
-type authorities struct {
+type caBundle struct {
 	file string
 	log  *slog.Logger
 	// checkNames, if not nil, rejects certificates whose names are not allowed.
 	checkNames func(raw [][]byte, chains [][]*x509.Certificate) error
 
 	mu   sync.Mutex
-	text []byte
+	pem  []byte
 	pool *x509.CertPool
 }
 
 // loadCABundle loads a CA bundle for the first time. It returns nil if file is empty.
-func openAuthorities(file string, log *slog.Logger) (*authorities, error) {
+func loadCABundle(file string, log *slog.Logger) (*caBundle, error) {
 	if file == "" {
 		return nil, nil
 	}
-	a := &authorities{file: file, log: log}
-	return a, a.read()
+	a := &caBundle{file: file, log: log}
+	return a, a.reload()
 }
 
-func (a *authorities) read() error {
+func (a *caBundle) reload() error {
 	text, err := os.ReadFile(a.file)
 	if err != nil {
 		return err
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.pool != nil && bytes.Equal(text, a.text) {
+	if a.pool != nil && bytes.Equal(text, a.pem) {
 		return nil
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(text) {
 		return fmt.Errorf("%s: %w", a.file, errors.New("no PEM certificate found"))
 	}
-	a.text, a.pool = text, pool
+	a.pem, a.pool = text, pool
 	return nil
 }
 
 // currentPool reloads the file and returns the current CAs.
-func (a *authorities) now() *x509.CertPool {
-	if err := a.read(); err != nil {
+func (a *caBundle) currentPool() *x509.CertPool {
+	if err := a.reload(); err != nil {
 		a.log.Warn("failed to reload the CA bundle; keeping the previously loaded CAs", "file", a.file, "error", err)
 	}
 	a.mu.Lock()
@@ -66,17 +66,17 @@ func (a *authorities) now() *x509.CertPool {
 }
 
 // contains reports whether the bundle currently contains the given CA certificate.
-func (a *authorities) has(authority *x509.Certificate) bool {
-	return a != nil && contains(a.now(), authority)
+func (a *caBundle) contains(ca *x509.Certificate) bool {
+	return a != nil && poolContains(a.currentPool(), ca)
 }
 
 // verifyClient reports whether a client certificate chains to one of the current CAs. certs holds the leaf
 // certificate followed by its intermediates.
-func (a *authorities) vouchFor(certs []*x509.Certificate) bool {
+func (a *caBundle) verifyClient(certs []*x509.Certificate) bool {
 	if a == nil || len(certs) == 0 {
 		return false
 	}
-	o := x509.VerifyOptions{Roots: a.now(), Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+	o := x509.VerifyOptions{Roots: a.currentPool(), Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
 	for _, c := range certs[1:] {
 		o.Intermediates.AddCert(c)
 	}
@@ -86,19 +86,19 @@ func (a *authorities) vouchFor(certs []*x509.Certificate) bool {
 
 // mergeInto returns a copy of pool with the bundle's current CAs added. If the bundle is nil, it returns pool
 // itself.
-func (a *authorities) addedTo(pool *x509.CertPool) *x509.CertPool {
+func (a *caBundle) mergeInto(pool *x509.CertPool) *x509.CertPool {
 	if a == nil {
 		return pool
 	}
-	a.now()
+	a.currentPool()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	all := pool.Clone()
-	all.AppendCertsFromPEM(a.text)
+	all.AppendCertsFromPEM(a.pem)
 	return all
 }
 
-func contains(pool *x509.CertPool, c *x509.Certificate) bool {
+func poolContains(pool *x509.CertPool, c *x509.Certificate) bool {
 	with := pool.Clone()
 	with.AddCert(c)
 	return with.Equal(pool)
@@ -106,36 +106,36 @@ func contains(pool *x509.CertPool, c *x509.Certificate) bool {
 
 // serverTLS returns the configuration for accepting connections. The certificate and the CA bundle are
 // reloaded on every handshake. adminCAs, if not nil, holds additional client CAs.
-func serverTLS(info *transport.TLSInfo, admins *authorities, protos []string, checkCRL func(tls.ConnectionState) error, log *slog.Logger) (*tls.Config, error) {
+func serverTLS(info *transport.TLSInfo, adminCAs *caBundle, protos []string, checkCRL func(tls.ConnectionState) error, log *slog.Logger) (*tls.Config, error) {
 	c, err := info.ServerConfig()
 	if err != nil {
 		return nil, err
 	}
 	c.NextProtos = protos
 	c.VerifyConnection = checkCRL
-	trusted, err := openAuthorities(info.TrustedCAFile, log)
-	if err != nil || trusted == nil && admins == nil {
+	trusted, err := loadCABundle(info.TrustedCAFile, log)
+	if err != nil || trusted == nil && adminCAs == nil {
 		return c, err
 	}
-	others := x509.NewCertPool() // the CAs to trust if trusted is nil
+	fallbackCAs := x509.NewCertPool() // the CAs to trust if trusted is nil
 	if c.ClientAuth == tls.NoClientCert {
 		// Only administrators need a certificate, and IsAdministrator verifies it. The handshake must not
 		// verify it, or it would reject clients that present a certificate from another CA.
-		admins.checkNames = c.VerifyPeerCertificate
+		adminCAs.checkNames = c.VerifyPeerCertificate
 		c.ClientAuth, c.VerifyPeerCertificate = tls.RequestClientCert, nil
 		c.SessionTicketsDisabled = true // a resumed session would reuse the original session's certificate
 	} else if trusted == nil {
-		if others, err = x509.SystemCertPool(); err != nil {
+		if fallbackCAs, err = x509.SystemCertPool(); err != nil {
 			return nil, err
 		}
 	}
 	c.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		now, pool := c.Clone(), others
+		current, pool := c.Clone(), fallbackCAs
 		if trusted != nil {
-			pool = trusted.now()
+			pool = trusted.currentPool()
 		}
-		now.GetConfigForClient, now.ClientCAs = nil, admins.addedTo(pool)
-		return now, nil
+		current.GetConfigForClient, current.ClientCAs = nil, adminCAs.mergeInto(pool)
+		return current, nil
 	}
 	return c, nil
 }
@@ -146,15 +146,15 @@ func clientTLS(info *transport.TLSInfo, log *slog.Logger) (func() *tls.Config, e
 	if err != nil {
 		return nil, err
 	}
-	trusted, err := openAuthorities(info.TrustedCAFile, log)
+	trusted, err := loadCABundle(info.TrustedCAFile, log)
 	if err != nil {
 		return nil, err
 	}
 	return func() *tls.Config {
-		now := c.Clone()
+		current := c.Clone()
 		if trusted != nil {
-			now.RootCAs = trusted.now()
+			current.RootCAs = trusted.currentPool()
 		}
-		return now
+		return current
 	}, nil
 }

@@ -33,16 +33,16 @@ func copyFiles(t *testing.T, to string, from ...string) {
 
 // The client CA bundle may change while the member runs: one CA is added, another is removed, and an empty
 // file changes nothing.
-func TestClientAuthoritiesAreReadAnew(t *testing.T) {
+func TestClientCABundleIsReloaded(t *testing.T) {
 	t.Parallel()
-	a, b := newAuthority(t, "a"), newAuthority(t, "b")
+	a, b := newTestCA(t, "a"), newTestCA(t, "b")
 	server, first, second := a.issue("server", "server", nil), a.issue("client", "client", nil), b.issue("client", "client", nil)
 	trusted := t.TempDir() + "/ca.crt"
 	copyFiles(t, trusted, a.file)
 	m := startMember(t, func(c *config.Config) {
 		c.ClientTLS.CertFile, c.ClientTLS.KeyFile, c.ClientTLS.TrustedCAFile = server.cert, server.key, trusted
 	})
-	let := func(c issued, want bool, when string) {
+	let := func(c certFiles, want bool, when string) {
 		t.Helper()
 		if err := m.handshake(t, a.client(&c)); (err == nil) != want {
 			t.Errorf("%s: %v", when, err)
@@ -62,9 +62,9 @@ func TestClientAuthoritiesAreReadAnew(t *testing.T) {
 // Peers rotate to a new CA without a restart. First they trust both CAs, then they present certificates from
 // the new one, and finally they trust only the new one. A member that knows only the new CA can connect to
 // the others and vice versa.
-func TestPeerAuthorityIsReplaced(t *testing.T) {
+func TestPeerCARotation(t *testing.T) {
 	t.Parallel()
-	a, b := newAuthority(t, "a"), newAuthority(t, "b")
+	a, b := newTestCA(t, "a"), newTestCA(t, "b")
 	old, renewed := a.issue("member", "member", nil), b.issue("member", "member", nil)
 	dir := t.TempDir()
 	cert, key, trusted := dir+"/tls.crt", dir+"/tls.key", dir+"/ca.crt"
@@ -73,7 +73,7 @@ func TestPeerAuthorityIsReplaced(t *testing.T) {
 	copyFiles(t, trusted, a.file)
 	members := peerMembers(t, 3, func(i int) transport.TLSInfo {
 		info := transport.TLSInfo{TrustedCAFile: trusted, ClientCertAuth: true}
-		use(&info, issued{cert: cert, key: key})
+		use(&info, certFiles{cert: cert, key: key})
 		if i == 2 {
 			info.TrustedCAFile = b.file
 			use(&info, renewed)
@@ -98,7 +98,7 @@ func TestPeerAuthorityIsReplaced(t *testing.T) {
 // A peer address may have two URLs, one with TLS and one without. Members find it by either.
 func TestPeerAddressWithAndWithoutTLS(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t, "ca")
+	a := newTestCA(t, "ca")
 	cert := a.issue("member", "member", nil)
 	members := peerMembers(t, 2, func(int) transport.TLSInfo {
 		info := transport.TLSInfo{TrustedCAFile: a.file, ClientCertAuth: true}

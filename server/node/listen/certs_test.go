@@ -17,7 +17,7 @@ import (
 )
 
 // testCA issues certificate files for tests.
-type authority struct {
+type testCA struct {
 	t      *testing.T
 	dir    string
 	file   string
@@ -26,9 +26,9 @@ type authority struct {
 	serial int64
 }
 
-func newAuthority(t *testing.T, name string) *authority {
+func newTestCA(t *testing.T, name string) *testCA {
 	t.Helper()
-	a := &authority{t: t, dir: t.TempDir(), serial: 1}
+	a := &testCA{t: t, dir: t.TempDir(), serial: 1}
 	a.file = filepath.Join(a.dir, "ca.crt")
 	a.key = newKey(t)
 	template := &x509.Certificate{
@@ -64,13 +64,13 @@ func writePEM(t *testing.T, file, kind string, der []byte) {
 }
 
 // certFiles is a certificate and its key, as files.
-type issued struct {
+type certFiles struct {
 	cert, key string
 	x509      *x509.Certificate
 }
 
 // issue creates a certificate for 127.0.0.1 and localhost. change may modify the template.
-func (a *authority) issue(file, commonName string, change func(*x509.Certificate)) issued {
+func (a *testCA) issue(file, commonName string, change func(*x509.Certificate)) certFiles {
 	a.t.Helper()
 	a.serial++
 	template := &x509.Certificate{
@@ -92,7 +92,7 @@ func (a *authority) issue(file, commonName string, change func(*x509.Certificate
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	out := issued{cert: filepath.Join(a.dir, file+".crt"), key: filepath.Join(a.dir, file+".key")}
+	out := certFiles{cert: filepath.Join(a.dir, file+".crt"), key: filepath.Join(a.dir, file+".key")}
 	if out.x509, err = x509.ParseCertificate(der); err != nil {
 		a.t.Fatal(err)
 	}
@@ -103,14 +103,14 @@ func (a *authority) issue(file, commonName string, change func(*x509.Certificate
 
 func expired(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }
 
-func notYet(c *x509.Certificate) { c.NotBefore = time.Now().Add(30 * time.Minute) }
+func notYetValid(c *x509.Certificate) { c.NotBefore = time.Now().Add(30 * time.Minute) }
 
-func elsewhere(c *x509.Certificate) {
+func forOtherHost(c *x509.Certificate) {
 	c.IPAddresses, c.DNSNames = []net.IP{net.IPv4(192, 0, 2, 7)}, nil
 }
 
 // revoke writes a CRL in DER format, which etcd reads.
-func (a *authority) revoke(file string, certs ...issued) string {
+func (a *testCA) revoke(file string, certs ...certFiles) string {
 	a.t.Helper()
 	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: time.Now().Add(-time.Minute), NextUpdate: time.Now().Add(time.Hour)}
 	for _, c := range certs {
@@ -129,7 +129,7 @@ func (a *authority) revoke(file string, certs ...issued) string {
 }
 
 // client returns a client configuration that trusts this CA. c is the client certificate, or nil for none.
-func (a *authority) client(c *issued) *tls.Config {
+func (a *testCA) client(c *certFiles) *tls.Config {
 	a.t.Helper()
 	pool := x509.NewCertPool()
 	pool.AddCert(a.cert)

@@ -19,7 +19,7 @@ import (
 )
 
 // pemCRL returns a CRL in PEM format that revokes the certificates.
-func pemCRL(t *testing.T, a *authority, certs ...issued) string {
+func pemCRL(t *testing.T, a *testCA, certs ...certFiles) string {
 	t.Helper()
 	der, err := os.ReadFile(a.revoke("der", certs...))
 	if err != nil {
@@ -40,7 +40,7 @@ func crlFile(t *testing.T, content string) string {
 // Both a member and the gRPC proxy accept a file with several CRLs in PEM format.
 func TestCRLInPEM(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t, "ca")
+	a := newTestCA(t, "ca")
 	server, good := a.issue("server", "server", nil), a.issue("good", "", nil) // the proxy must not have a common name
 	first, second := a.issue("first", "first", nil), a.issue("second", "second", nil)
 	file := crlFile(t, pemCRL(t, a, first)+pemCRL(t, a, second))
@@ -53,7 +53,7 @@ func TestCRLInPEM(t *testing.T) {
 	serving, exited := make(chan struct{}), make(chan error, 1)
 	p := &proxy.GRPC{
 		ListenAddr: freeport.On("127.0.0.1"), Endpoints: []string{"https://" + m.client}, MaxConcurrentStreams: 100,
-		CACert: a.file, Cert: good.cert, Key: good.key, Serving: func() { close(serving) },
+		CACert: a.file, Cert: good.cert, Key: good.key, OnServing: func() { close(serving) },
 	}
 	metrics := freeport.On("127.0.0.1")
 	p.AdvertiseClientURL, p.MetricsAddr = p.ListenAddr, "https://"+metrics
@@ -68,7 +68,7 @@ func TestCRLInPEM(t *testing.T) {
 	}
 
 	for _, addr := range []string{m.client, p.ListenAddr, metrics} {
-		for cert, accepted := range map[*issued]bool{&good: true, &first: false, &second: false} {
+		for cert, accepted := range map[*certFiles]bool{&good: true, &first: false, &second: false} {
 			client := http.Client{Transport: &http.Transport{TLSClientConfig: a.client(cert), DisableKeepAlives: true}}
 			resp, err := client.Get("https://" + addr + "/nothing")
 			if err == nil {
@@ -83,7 +83,7 @@ func TestCRLInPEM(t *testing.T) {
 
 func TestInvalidCRLFailsAtStartup(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t, "ca")
+	a := newTestCA(t, "ca")
 	server, valid := a.issue("server", "server", nil), pemCRL(t, a)
 	for _, file := range []string{filepath.Join(t.TempDir(), "missing"), crlFile(t, ""), a.file, crlFile(t, valid+valid[:len(valid)/2])} {
 		c, _ := memberConfig(t)

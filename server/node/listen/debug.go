@@ -32,12 +32,12 @@ func (s *Servers) clientHandler(api *rpc.Server) http.Handler {
 		mux.Handle("/v3/", s.gateway)
 		mux.Handle("/v3beta/", s.gateway)
 	}
-	if s.c.EnablePprof || s.c.Debug {
+	if s.cfg.EnablePprof || s.cfg.Debug {
 		addProfiles(mux)
 	}
-	if s.c.Debug {
+	if s.cfg.Debug {
 		addTraces(mux)
 	}
 	mux.Handle("/", api.HTTPHandler())
-	return api.Guard(api.ByHost(mux, s.gateway), httpapi.GuardOptions{CORS: s.c.CORS, HostWhitelist: s.c.HostWhitelist})
+	return api.Guard(api.RouteByHost(mux, s.gateway), httpapi.GuardOptions{CORS: s.cfg.CORS, HostWhitelist: s.cfg.HostWhitelist})
 }

@@ -6,29 +6,29 @@ import (
 )
 
 // TrustsClientCA reports whether the members accept client certificates issued by the given CA.
-func (t TLS) TrustsClientsOf(authority *x509.Certificate) bool {
+func (t TLS) TrustsClientCA(ca *x509.Certificate) bool {
 	c := t.client
 	if c == nil {
 		return false
 	}
-	now := c
+	current := c
 	if c.GetConfigForClient != nil {
 		var err error
-		if now, err = c.GetConfigForClient(&tls.ClientHelloInfo{}); err != nil || now == nil {
-			now = c
+		if current, err = c.GetConfigForClient(&tls.ClientHelloInfo{}); err != nil || current == nil {
+			current = c
 		}
 	}
-	return now.ClientCAs != nil && contains(now.ClientCAs, authority)
+	return current.ClientCAs != nil && poolContains(current.ClientCAs, ca)
 }
 
 // IsAdministrator reports whether the client presented a certificate issued by an administrator CA.
 func (t TLS) IsAdministrator(client *tls.ConnectionState) bool {
 	for _, chain := range client.VerifiedChains {
-		if t.admins.has(chain[len(chain)-1]) {
+		if t.adminCAs.contains(chain[len(chain)-1]) {
 			return true
 		}
 	}
-	return len(client.VerifiedChains) == 0 && t.admins.vouchFor(client.PeerCertificates)
+	return len(client.VerifiedChains) == 0 && t.adminCAs.verifyClient(client.PeerCertificates)
 }
 
 // withKeyspaceCAs returns a configuration for the clients of all keyspaces. If a keyspace has its own CA
@@ -39,24 +39,24 @@ func (t TLS) IsAdministrator(client *tls.ConnectionState) bool {
 // Clients of all other keyspaces present a certificate from the members' CA. That certificate also grants
 // access to the default keyspace, and thus to the management of all keyspaces, unless the default keyspace
 // has authentication enabled or administrators have their own CA.
-func forKeyspaces(c *tls.Config, authorities func(serverName string) *x509.CertPool) *tls.Config {
+func withKeyspaceCAs(c *tls.Config, keyspaceCAs func(serverName string) *x509.CertPool) *tls.Config {
 	all := c.Clone()
 	all.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		now := c
+		current := c
 		if c.GetConfigForClient != nil {
 			own, err := c.GetConfigForClient(hello)
 			if err != nil {
 				return nil, err
 			}
 			if own != nil {
-				now = own
+				current = own
 			}
 		}
-		pool := authorities(hello.ServerName)
+		pool := keyspaceCAs(hello.ServerName)
 		if pool == nil {
-			return now, nil
+			return current, nil
 		}
-		own := now.Clone()
+		own := current.Clone()
 		own.GetConfigForClient = nil
 		own.ClientAuth, own.ClientCAs, own.SessionTicketsDisabled = tls.RequireAndVerifyClientCert, pool, true
 		own.VerifyPeerCertificate = nil // the allowed names apply only to certificates from the members' CA

@@ -49,9 +49,9 @@ func read(t *testing.T, conn *grpc.ClientConn, o ...grpc.CallOption) error {
 }
 
 // Certificates from a keyspace's own CA grant access only to that keyspace, and no other certificates do.
-func TestKeyspaceAuthority(t *testing.T) {
+func TestKeyspaceCA(t *testing.T) {
 	t.Parallel()
-	members, tenant := newAuthority(t, "members"), newAuthority(t, "tenant a")
+	members, tenant := newTestCA(t, "members"), newTestCA(t, "tenant a")
 	server := members.issue("server", "server", func(c *x509.Certificate) { c.DNSNames = []string{"localhost", "*." + keyspaceDomain} })
 	m := startMember(t, func(c *config.Config) {
 		c.KeyspaceDomain = keyspaceDomain

@@ -17,7 +17,7 @@ import (
 
 // reservedFDs is the number of file descriptors that client connections must leave for the WAL, the engines
 // and the peers.
-const reservedFiles = 150
+const reservedFDs = 150
 
 // listeners holds the open peer, metrics and client listeners.
 type listeners struct {
@@ -99,31 +99,31 @@ func (ls *listeners) openClient(c *config.Config, u url.URL, httpOnly bool) erro
 		return err
 	}
 	if !config.IsTLS(u) {
-		warnPlain(c, u)
+		warnIgnoredTLS(c, u)
 	}
 	if !opened {
 		return nil
 	}
 	e := ls.client[len(ls.client)-1]
 	e.httpOnly = httpOnly
-	return e.limit()
+	return e.limitConnections()
 }
 
 // limitConnections prevents clients from exhausting the file descriptors.
-func (e *endpoint) limit() error {
+func (e *endpoint) limitConnections() error {
 	n, err := runtime.FDLimit()
 	if err != nil {
 		n = math.MaxInt32 // the limit is unknown on this platform
 	}
-	if n <= reservedFiles {
-		return fmt.Errorf("the file descriptor limit is %d, but must be higher than %d", n, reservedFiles)
+	if n <= reservedFDs {
+		return fmt.Errorf("the file descriptor limit is %d, but must be higher than %d", n, reservedFDs)
 	}
-	e.l = grpcserver.LimitListener(e.l, int(min(n-reservedFiles, 1<<30)))
+	e.l = grpcserver.LimitListener(e.l, int(min(n-reservedFDs, 1<<30)))
 	return nil
 }
 
 // warnIgnoredTLS warns about TLS settings that a plaintext address ignores.
-func warnPlain(c *config.Config, u url.URL) {
+func warnIgnoredTLS(c *config.Config, u url.URL) {
 	if !c.ClientTLS.Empty() {
 		c.Logger.Warn("scheme is http or unix while key and cert files are present; ignoring key and cert files", "client-url", u.String())
 	}
@@ -137,7 +137,7 @@ func (ls *listeners) close() {
 	for _, e := range slices.Concat(ls.peer, ls.metrics, ls.client) {
 		_ = e.l.Close() // may be closed already
 		if l, ok := e.l.(*grpcserver.LimitedListener); ok {
-			l.End()
+			l.CloseAll()
 		}
 	}
 }

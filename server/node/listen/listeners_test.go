@@ -25,7 +25,7 @@ import (
 // One address can serve with TLS and without. HTTP can have an address of its own.
 func TestClientEndpoints(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t, "ca")
+	a := newTestCA(t, "ca")
 	server := a.issue("server", "server", nil)
 	socket := filepath.Join(t.TempDir(), "s")
 	onlyHTTP := freeport.On("127.0.0.1")
@@ -98,9 +98,9 @@ func TestClientEndpoints(t *testing.T) {
 }
 
 // The stream limit is advertised to clients, even if they also offer HTTP/1.
-func TestStreamLimitIsTold(t *testing.T) {
+func TestStreamLimitIsAdvertised(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t, "ca")
+	a := newTestCA(t, "ca")
 	server := a.issue("server", "server", nil)
 	m := startMember(t, func(c *config.Config) {
 		c.ClientTLS.CertFile, c.ClientTLS.KeyFile = server.cert, server.key

@@ -21,46 +21,46 @@ const (
 	// unresponsive name server before it tries the next one.
 	lookupTimeout = 30 * time.Second
 	// sanCacheTTL is how long a successful SAN check is cached.
-	originTime = time.Minute
+	sanCacheTTL = time.Minute
 )
 
 // sanCache records which certificates are valid for which remote address, and until when. A client may give
 // up before DNS responds; its next connection then finds the result here.
-type origins struct {
-	mu    sync.Mutex
-	until map[origin]time.Time
+type sanCache struct {
+	mu     sync.Mutex
+	expiry map[sanCacheKey]time.Time
 }
 
-type origin struct{ certificate, host string }
+type sanCacheKey struct{ certificate, host string }
 
-func (o *origins) check(ctx context.Context, cert *x509.Certificate, host string) error {
-	which := origin{string(cert.Raw), host}
+func (o *sanCache) check(ctx context.Context, cert *x509.Certificate, host string) error {
+	key := sanCacheKey{string(cert.Raw), host}
 	o.mu.Lock()
-	known := time.Now().Before(o.until[which])
+	cached := time.Now().Before(o.expiry[key])
 	o.mu.Unlock()
-	if known {
+	if cached {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	if err := checkOrigin(ctx, cert, host); err != nil {
+	if err := verifySAN(ctx, cert, host); err != nil {
 		return err
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := time.Now()
-	maps.DeleteFunc(o.until, func(_ origin, until time.Time) bool { return now.After(until) })
-	o.until[which] = now.Add(originTime)
+	maps.DeleteFunc(o.expiry, func(_ sanCacheKey, until time.Time) bool { return now.After(until) })
+	o.expiry[key] = now.Add(sanCacheTTL)
 	return nil
 }
 
 // newSANVerifier returns a function that verifies that a client certificate is valid for the connection's
 // remote address, as etcd does for peers. It returns nil if this check is disabled.
-func originCheck(info *transport.TLSInfo) func(context.Context, *tls.Conn) error {
+func newSANVerifier(info *transport.TLSInfo) func(context.Context, *tls.Conn) error {
 	if info.SkipClientSANVerify {
 		return nil
 	}
-	known := origins{until: map[origin]time.Time{}}
+	cache := sanCache{expiry: map[sanCacheKey]time.Time{}}
 	return func(ctx context.Context, conn *tls.Conn) error {
 		certs := conn.ConnectionState().PeerCertificates
 		if len(certs) == 0 || len(certs[0].IPAddresses) == 0 && len(certs[0].DNSNames) == 0 {
@@ -70,12 +70,12 @@ func originCheck(info *transport.TLSInfo) func(context.Context, *tls.Conn) error
 		if err != nil {
 			return err
 		}
-		return known.check(ctx, certs[0], host)
+		return cache.check(ctx, certs[0], host)
 	}
 }
 
 // verifySAN verifies that the certificate lists the address itself or a DNS name that matches it.
-func checkOrigin(ctx context.Context, cert *x509.Certificate, host string) error {
+func verifySAN(ctx context.Context, cert *x509.Certificate, host string) error {
 	var err error
 	if len(cert.IPAddresses) > 0 {
 		if err = cert.VerifyHostname(host); err == nil {
@@ -85,7 +85,7 @@ func checkOrigin(ctx context.Context, cert *x509.Certificate, host string) error
 	if len(cert.DNSNames) == 0 {
 		return err
 	}
-	ok, err := hasName(ctx, host, cert.DNSNames)
+	ok, err := matchesDNSName(ctx, host, cert.DNSNames)
 	if ok {
 		return nil
 	}
@@ -94,9 +94,9 @@ func checkOrigin(ctx context.Context, cert *x509.Certificate, host string) error
 
 // matchesDNSName reports whether one of dnsNames belongs to an address. It tries a reverse lookup of the
 // address first, and then forward lookups of dnsNames. As in etcd, a leading "*." matches any prefix.
-func hasName(ctx context.Context, host string, dnsNames []string) (bool, error) {
-	found, err := net.DefaultResolver.LookupAddr(ctx, host)
-	for _, name := range found {
+func matchesDNSName(ctx context.Context, host string, dnsNames []string) (bool, error) {
+	names, err := net.DefaultResolver.LookupAddr(ctx, host)
+	for _, name := range names {
 		name = strings.TrimSuffix(name, ".")
 		for _, dns := range dnsNames {
 			rest, wild := strings.CutPrefix(dns, "*")

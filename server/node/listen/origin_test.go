@@ -13,9 +13,9 @@ import (
 
 // DNS may respond only after the client has given up. The client's next connection then succeeds without
 // another lookup.
-func TestOriginIsRemembered(t *testing.T) {
+func TestSANCheckIsCached(t *testing.T) {
 	cert := &x509.Certificate{Raw: []byte("certificate"), DNSNames: []string{"member.test"}}
-	o := origins{until: map[origin]time.Time{}}
+	o := sanCache{expiry: map[sanCacheKey]time.Time{}}
 	system := net.DefaultResolver
 	defer func() { net.DefaultResolver = system }()
 	net.DefaultResolver = everythingIsLocal(t)

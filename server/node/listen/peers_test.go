@@ -70,25 +70,25 @@ func waitReady(t *testing.T, n *node.Node, log *logBuffer) {
 // log says why.
 func TestPeerCertificates(t *testing.T) {
 	t.Parallel()
-	a, stranger := newAuthority(t, "ca"), newAuthority(t, "ca")
+	a, stranger := newTestCA(t, "ca"), newTestCA(t, "ca")
 	good, revoked := a.issue("good", "member", nil), a.issue("revoked", "member", nil)
 	crl := a.revoke("crl", revoked)
 	for _, c := range []struct {
 		name string
-		bad  issued                        // the certificate that the third member presents
+		bad  certFiles                     // the certificate that the third member presents
 		all  func(info *transport.TLSInfo) // changes all
 		says string                        // what a good member logs
 	}{
 		{"expired", a.issue("expired", "member", expired), nil, "certificate has expired or is not yet valid"},
 		{"of another authority", stranger.issue("foreign", "member", nil), nil, "certificate signed by unknown authority"},
-		{"from elsewhere", a.issue("elsewhere", "member", elsewhere), nil, "certificate is valid for 192.0.2.7, not 127.0.0.1"},
+		{"from elsewhere", a.issue("elsewhere", "member", forOtherHost), nil, "certificate is valid for 192.0.2.7, not 127.0.0.1"},
 		{
 			"another name", a.issue("named", "other", nil),
 			func(i *transport.TLSInfo) { i.AllowedCNs = []string{"first", "member"} },
 			"client certificate authentication failed",
 		},
 		{
-			"no allowed host name", a.issue("nohost", "member", elsewhere),
+			"no allowed host name", a.issue("nohost", "member", forOtherHost),
 			func(i *transport.TLSInfo) { i.AllowedHostnames, i.SkipClientSANVerify = []string{"localhost"}, true },
 			"client certificate authentication failed",
 		},
@@ -125,15 +125,15 @@ func TestPeerCertificates(t *testing.T) {
 	}
 }
 
-func use(info *transport.TLSInfo, c issued) { info.CertFile, info.KeyFile = c.cert, c.key }
+func use(info *transport.TLSInfo, c certFiles) { info.CertFile, info.KeyFile = c.cert, c.key }
 
 // Members may use a peer client certificate that differs from their server certificate. It may even be for
 // another address, if the SAN check is disabled.
 func TestPeerClientCertificates(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t, "ca")
+	a := newTestCA(t, "ca")
 	server := a.issue("server", "server", nil)
-	client := a.issue("client", "client", elsewhere)
+	client := a.issue("client", "client", forOtherHost)
 	members := peerMembers(t, 2, func(int) transport.TLSInfo {
 		info := transport.TLSInfo{
 			TrustedCAFile: a.file, ClientCertAuth: true, SkipClientSANVerify: true,
@@ -151,11 +151,11 @@ func TestPeerClientCertificates(t *testing.T) {
 // the certificate is replaced.
 func TestPeerCertificateIsRotated(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t, "ca")
+	a := newTestCA(t, "ca")
 	good, turning := a.issue("good", "member", nil), a.issue("turning", "member", expired)
 	members := peerMembers(t, 2, func(i int) transport.TLSInfo {
 		info := transport.TLSInfo{TrustedCAFile: a.file, ClientCertAuth: true}
-		use(&info, []issued{good, turning}[i])
+		use(&info, []certFiles{good, turning}[i])
 		return info
 	})
 	first, second := members[0].start(t), members[1].start(t)

@@ -13,7 +13,7 @@ import (
 // Plaintext probes do not flood the log, whether they only connect or send an HTTP request.
 func TestPlainProbesOfATLSPort(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t, "ca")
+	a := newTestCA(t, "ca")
 	server := a.issue("server", "server", nil)
 	m := startMember(t, func(c *config.Config) {
 		c.ClientTLS.CertFile, c.ClientTLS.KeyFile = server.cert, server.key

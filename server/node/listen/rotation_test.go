@@ -30,12 +30,12 @@ import (
 type rotation struct {
 	*testMember
 	t       *testing.T
-	members *authority
+	members *testCA
 	admin   metastorepb.KeyspacesClient
 }
 
 func newRotation(t *testing.T, changes ...func(*config.Config)) *rotation {
-	members := newAuthority(t, "members")
+	members := newTestCA(t, "members")
 	server := members.issue("server", "server", func(c *x509.Certificate) { c.DNSNames = []string{"localhost", "*." + keyspaceDomain} })
 	m := startMember(t, func(c *config.Config) {
 		c.KeyspaceDomain = keyspaceDomain
@@ -54,13 +54,13 @@ func newRotation(t *testing.T, changes ...func(*config.Config)) *rotation {
 }
 
 // config returns the configuration of a client with a certificate from the given CA.
-func (r *rotation) config(of *authority) *tls.Config {
+func (r *rotation) config(of *testCA) *tls.Config {
 	client := of.issue("client", "client", nil)
 	return r.members.client(&client)
 }
 
 // trust makes the keyspace accept certificates from these CAs, or from the members' CA if there are none.
-func (r *rotation) take(of ...*authority) {
+func (r *rotation) trust(of ...*testCA) {
 	r.t.Helper()
 	ca := []byte{}
 	for _, a := range of {
@@ -86,9 +86,9 @@ func (r *rotation) put(conn *grpc.ClientConn, value string) error {
 }
 
 // Clients with a new certificate notice nothing, and clients with the old one lose access.
-func TestRotateClientAuthority(t *testing.T) {
+func TestRotateClientCA(t *testing.T) {
 	r := newRotation(t)
-	authorities := []*authority{newAuthority(t, "first"), newAuthority(t, "second"), nil, r.members, nil}
+	authorities := []*testCA{newTestCA(t, "first"), newTestCA(t, "second"), nil, r.members, nil}
 	config := r.config(r.members)
 	var now atomic.Pointer[tls.Config]
 	now.Store(config.Clone())
@@ -128,7 +128,7 @@ func TestRotateClientAuthority(t *testing.T) {
 			t.Fatalf("change %d: watch: %v", i, err)
 		}
 		now.Store(r.config(opens))
-		r.take(next)
+		r.trust(next)
 		value := fmt.Sprint(i)
 		if err := r.put(current, value); err != nil {
 			t.Errorf("change %d: a put of a client with a new certificate: %v", i, err)
@@ -195,11 +195,11 @@ func testRotateWhileClientsWrite(t *testing.T, changes int) {
 	goOn()
 	old := r.members
 	for i := range changes {
-		next := newAuthority(t, fmt.Sprint("authority", i))
-		r.take(old, next)
+		next := newTestCA(t, fmt.Sprint("authority", i))
+		r.trust(old, next)
 		now.Store(r.config(next))
 		goOn()
-		r.take(next)
+		r.trust(next)
 		goOn()
 		old = next
 	}
@@ -207,12 +207,12 @@ func testRotateWhileClientsWrite(t *testing.T, changes int) {
 
 // A revoked certificate grants access to no keyspace, not even one with its own CA.
 func TestRevokedInKeyspaces(t *testing.T) {
-	own := newAuthority(t, "own")
+	own := newTestCA(t, "own")
 	own.serial = 100 // the list has only serial numbers
 	good, revoked := own.issue("good", "good", nil), own.issue("revoked", "revoked", nil)
 	r := newRotation(t, func(c *config.Config) { c.ClientTLS.CRLFile = own.revoke("crl", revoked) })
-	r.take(own)
-	for client, opens := range map[*issued]bool{&good: true, &revoked: false} {
+	r.trust(own)
+	for client, opens := range map[*certFiles]bool{&good: true, &revoked: false} {
 		if err := r.put(r.tlsConn(t, "a."+keyspaceDomain, r.members.client(client)), "v"); (err == nil) != opens {
 			t.Errorf("%s: %v", client.x509.Subject.CommonName, err)
 		}
@@ -220,13 +220,13 @@ func TestRevokedInKeyspaces(t *testing.T) {
 }
 
 // A connection is closed when its certificate is no longer valid, even if it is idle.
-func TestSilentConnectionsEnd(t *testing.T) {
+func TestIdleConnectionsAreClosed(t *testing.T) {
 	r := newRotation(t)
 	silent, err := pb.NewWatchClient(r.tlsConn(t, "a."+keyspaceDomain, r.config(r.members))).Watch(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.take(newAuthority(t, "own"))
+	r.trust(newTestCA(t, "own"))
 	if _, err := silent.Recv(); err == nil {
 		t.Error("the watch goes on")
 	}
@@ -235,8 +235,8 @@ func TestSilentConnectionsEnd(t *testing.T) {
 // A watch over HTTP is terminated like any other.
 func TestRotateBehindTheGateway(t *testing.T) {
 	r := newRotation(t)
-	first := newAuthority(t, "first")
-	r.take(first)
+	first := newTestCA(t, "first")
+	r.trust(first)
 	for _, http2 := range []bool{false, true} {
 		config := r.config(first)
 		config.ServerName = "a." + keyspaceDomain
@@ -260,8 +260,8 @@ func TestRotateBehindTheGateway(t *testing.T) {
 		if _, err := watch.Body.Read(make([]byte, 1000)); err != nil { // the create response
 			t.Fatal(err)
 		}
-		second := newAuthority(t, "second")
-		r.take(second)
+		second := newTestCA(t, "second")
+		r.trust(second)
 		if err := r.put(r.tlsConn(t, "a."+keyspaceDomain, r.config(second)), "secret"); err != nil {
 			t.Fatal(err)
 		}
@@ -279,6 +279,6 @@ func TestRotateBehindTheGateway(t *testing.T) {
 			t.Errorf("HTTP/2 %v: a refused client connects again: %s", http2, resp.Status)
 			_ = resp.Body.Close()
 		}
-		r.take(first)
+		r.trust(first)
 	}
 }

@@ -31,10 +31,10 @@ const readHeaderTimeout = 10 * time.Second
 // Servers holds a member's listeners and the servers that run on them.
 type Servers struct {
 	listeners
-	c   *config.Config
+	cfg *config.Config
 	tls TLS
 	// openedAt is when the listeners were opened.
-	since time.Time
+	openedAt time.Time
 	// failed receives the error of the first server that exits unexpectedly.
 	failed chan error
 
@@ -56,17 +56,17 @@ type Servers struct {
 // Open opens all listeners, or none if one fails. Clients can connect immediately, but get no response until
 // Serve is called.
 func Open(c *config.Config, t TLS) (*Servers, error) {
-	s := &Servers{c: c, tls: t, failed: make(chan error, 1), stopping: make(chan struct{})}
+	s := &Servers{cfg: c, tls: t, failed: make(chan error, 1), stopping: make(chan struct{})}
 	if err := s.open(c); err != nil {
 		s.Close()
 		return nil, err
 	}
-	s.since = time.Now()
+	s.openedAt = time.Now()
 	return s, nil
 }
 
 // OpenedAt returns when the listeners were opened.
-func (s *Servers) Since() time.Time { return s.since }
+func (s *Servers) OpenedAt() time.Time { return s.openedAt }
 
 // Failed returns a channel that receives the error of the first server that exits unexpectedly.
 func (s *Servers) Failed() <-chan error { return s.failed }
@@ -77,24 +77,24 @@ func (s *Servers) ClientAddress() net.Addr { return s.client[0].l.Addr() }
 
 // Serve starts serving peers and metrics, and then clients once waitReady returns. keyspacesChanged lets the
 // RPC server close connections that a keyspace change has invalidated.
-func (s *Servers) Serve(api *rpc.Server, peers http.Handler, keyspacesChanged func() <-chan struct{}, await func()) (err error) {
+func (s *Servers) Serve(api *rpc.Server, peers http.Handler, keyspacesChanged func() <-chan struct{}, waitReady func()) (err error) {
 	if s.tls.client != nil {
-		s.tls.client = forKeyspaces(s.tls.client, api.ClientAuthorities)
+		s.tls.client = withKeyspaceCAs(s.tls.client, api.ClientCAs)
 	}
 	s.grpc = grpcserver.NewServer(api.TransportOptions(newConnCredentials()))
 	api.Register(s.grpc)
-	if s.c.EnableGRPCGateway {
+	if s.cfg.EnableGRPCGateway {
 		if s.gateway, err = api.NewGateway(s.grpc); err != nil {
 			return err
 		}
 	}
 	for _, e := range s.peer {
-		s.peerHTTP = append(s.peerHTTP, s.serveBoth(e, s.tls.peer, &s.c.PeerTLS, peers)...)
+		s.peerHTTP = append(s.peerHTTP, s.serveHTTPEndpoint(e, s.tls.peer, &s.cfg.PeerTLS, peers)...)
 	}
 	for _, e := range s.metrics {
-		s.clientHTTP = append(s.clientHTTP, s.serveBoth(e, s.tls.metrics, &s.c.ClientTLS, api.MetricsHandler())...)
+		s.clientHTTP = append(s.clientHTTP, s.serveHTTPEndpoint(e, s.tls.metrics, &s.cfg.ClientTLS, api.MetricsHandler())...)
 	}
-	await()
+	waitReady()
 	handler := s.clientHandler(api)
 	if s.splitHTTP {
 		s.http2 = grpcserver.NewServer(api.TransportOptions(newConnCredentials()))
@@ -106,7 +106,7 @@ func (s *Servers) Serve(api *rpc.Server, peers http.Handler, keyspacesChanged fu
 		s.serveClients(e, handler)
 	}
 	s.run(func() error {
-		api.EndStale(s.grpc, keyspacesChanged, s.stopping)
+		api.DisconnectUntrustedClients(s.grpc, keyspacesChanged, s.stopping)
 		return nil
 	})
 	return nil
@@ -114,7 +114,7 @@ func (s *Servers) Serve(api *rpc.Server, peers http.Handler, keyspacesChanged fu
 
 // serveHTTPEndpoint serves HTTP on one address over TLS, plaintext or both, detected from the first bytes of
 // each connection. A client certificate that has SANs must be valid for the remote address.
-func (s *Servers) serveBoth(e *endpoint, config *tls.Config, info *etcdtransport.TLSInfo, h http.Handler) []*http.Server {
+func (s *Servers) serveHTTPEndpoint(e *endpoint, config *tls.Config, info *etcdtransport.TLSInfo, h http.Handler) []*http.Server {
 	plain, secure := e.l, e.l
 	if e.plain && e.secure {
 		m := cmux.New(e.l)
@@ -125,8 +125,8 @@ func (s *Servers) serveBoth(e *endpoint, config *tls.Config, info *etcdtransport
 	}
 	var out []*http.Server
 	if e.secure {
-		a := newTLSAcceptor(secure, config, s.c.Logger, info.HandshakeFailure)
-		a.check, a.http1 = originCheck(info), newConnQueue(secure.Addr())
+		a := newTLSAcceptor(secure, config, s.cfg.Logger, info.HandshakeFailure)
+		a.verifyConn, a.http1 = newSANVerifier(info), newConnQueue(secure.Addr())
 		s.acceptors = append(s.acceptors, a)
 		out = append(out, s.serveHTTP(a.http1, h))
 		s.run(a.serve)
@@ -157,7 +157,7 @@ func (s *Servers) serveClients(e *endpoint, h http.Handler) {
 			l = m.Match(cmux.Any())
 		}
 		s.run(m.Serve)
-		s.c.Logger.Info("serving client traffic insecurely; this is strongly discouraged!", "traffic", traffic, "address", e.l.Addr().String())
+		s.cfg.Logger.Info("serving client traffic insecurely; this is strongly discouraged!", "traffic", traffic, "address", e.l.Addr().String())
 	}
 	if plainGRPC != nil {
 		s.run(func() error { return s.grpc.Serve(plainGRPC) })
@@ -167,12 +167,12 @@ func (s *Servers) serveClients(e *endpoint, h http.Handler) {
 	}
 	if e.secure {
 		s.serveSecure(l, h, withGRPC, withHTTP)
-		s.c.Logger.Info("serving client traffic securely", "traffic", traffic, "address", e.l.Addr().String())
+		s.cfg.Logger.Info("serving client traffic securely", "traffic", traffic, "address", e.l.Addr().String())
 	}
 }
 
 func (s *Servers) serveSecure(l net.Listener, h http.Handler, withGRPC, withHTTP bool) {
-	a := newTLSAcceptor(l, s.tls.client, s.c.Logger, s.c.ClientTLS.HandshakeFailure)
+	a := newTLSAcceptor(l, s.tls.client, s.cfg.Logger, s.cfg.ClientTLS.HandshakeFailure)
 	a.http2 = newConnQueue(l.Addr())
 	s.acceptors = append(s.acceptors, a)
 	http2 := s.grpc
@@ -189,7 +189,7 @@ func (s *Servers) serveSecure(l net.Listener, h http.Handler, withGRPC, withHTTP
 
 // httpLog returns the logger for the client errors that HTTP servers report.
 func (s *Servers) httpLog() *log.Logger {
-	return slog.NewLogLogger(s.c.Logger.Handler(), slog.LevelDebug)
+	return slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug)
 }
 
 func (s *Servers) serveHTTP(l net.Listener, h http.Handler) *http.Server {
@@ -218,12 +218,12 @@ func (s *Servers) run(serve func() error) {
 
 // Drain stops accepting client connections and waits up to timeout for in-flight requests. It then aborts the
 // rest, such as streams, which never finish on their own.
-func (s *Servers) Drain(limit time.Duration) {
+func (s *Servers) Drain(timeout time.Duration) {
 	s.stopOnce.Do(func() { close(s.stopping) })
 	if s.grpc == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	var drained sync.WaitGroup
 	for _, server := range s.clientHTTP {
@@ -233,7 +233,7 @@ func (s *Servers) Drain(limit time.Duration) {
 			_ = server.Shutdown(ctx) // Close aborts the remaining requests
 		}()
 	}
-	for _, server := range s.overHTTP2() {
+	for _, server := range s.http2Servers() {
 		drained.Go(func() {
 			defer context.AfterFunc(ctx, server.Stop)()
 			server.GracefulStop()
@@ -244,7 +244,7 @@ func (s *Servers) Drain(limit time.Duration) {
 }
 
 // http2Servers returns the HTTP/2 servers that were started.
-func (s *Servers) overHTTP2() []*grpcserver.Server {
+func (s *Servers) http2Servers() []*grpcserver.Server {
 	return slices.DeleteFunc([]*grpcserver.Server{s.grpc, s.http2}, func(t *grpcserver.Server) bool { return t == nil })
 }
 
@@ -259,7 +259,7 @@ func (s *Servers) closeGateway() {
 func (s *Servers) Close() {
 	s.stopOnce.Do(func() { close(s.stopping) })
 	s.closeGateway()
-	for _, server := range s.overHTTP2() {
+	for _, server := range s.http2Servers() {
 		server.Stop()
 	}
 	for _, servers := range [][]*http.Server{s.clientHTTP, s.peerHTTP} {

@@ -30,7 +30,7 @@ type TLS struct {
 	client, metrics, peer *tls.Config
 	Dialer                peer.Dialer
 	// adminCAs holds the CAs that issue administrator certificates, or is nil.
-	admins *authorities
+	adminCAs *caBundle
 }
 
 // NewTLS loads the configured certificates. With auto TLS, it generates self-signed certificates and adds
@@ -41,35 +41,35 @@ func NewTLS(c *config.Config) (TLS, error) {
 		return t, err
 	}
 	var err error
-	if t.admins, err = openAuthorities(c.AdminCAFile, c.Logger); err != nil {
+	if t.adminCAs, err = loadCABundle(c.AdminCAFile, c.Logger); err != nil {
 		return t, fmt.Errorf("--admin-trusted-ca-file=%s: %w", c.AdminCAFile, err)
 	}
-	for _, end := range []struct {
+	for _, listener := range []struct {
 		urls   []url.URL
 		prefix string
 		info   *transport.TLSInfo
-		admins *authorities
+		admins *caBundle
 		into   **tls.Config
 		protos []string
 	}{
-		{slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs), "", &c.ClientTLS, t.admins, &t.client, []string{protoHTTP2, protoHTTP1}},
-		{c.ListenMetricsURLs, "", &c.ClientTLS, t.admins, &t.metrics, []string{protoHTTP1}},
+		{slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs), "", &c.ClientTLS, t.adminCAs, &t.client, []string{protoHTTP2, protoHTTP1}},
+		{c.ListenMetricsURLs, "", &c.ClientTLS, t.adminCAs, &t.metrics, []string{protoHTTP1}},
 		{c.ListenPeerURLs, "peer-", &c.PeerTLS, nil, &t.peer, []string{protoHTTP1}},
 	} {
-		if !slices.ContainsFunc(end.urls, config.IsTLS) {
+		if !slices.ContainsFunc(listener.urls, config.IsTLS) {
 			continue
 		}
-		checkCRL, err := crl.Verifier(end.info.CRLFile)
+		checkCRL, err := crl.Verifier(listener.info.CRLFile)
 		if err != nil {
-			return t, fmt.Errorf("--%scrl-file=%s: %w", cmp.Or(end.prefix, "client-"), end.info.CRLFile, err)
+			return t, fmt.Errorf("--%scrl-file=%s: %w", cmp.Or(listener.prefix, "client-"), listener.info.CRLFile, err)
 		}
-		if *end.into, err = serverTLS(end.info, end.admins, end.protos, checkCRL, c.Logger); err != nil {
-			return t, badFiles(end.prefix, end.info, err)
+		if *listener.into, err = serverTLS(listener.info, listener.admins, listener.protos, checkCRL, c.Logger); err != nil {
+			return t, tlsFilesError(listener.prefix, listener.info, err)
 		}
 	}
 	if !c.PeerTLS.Empty() || c.PeerTLS.TrustedCAFile != "" {
 		if t.Dialer.TLS, err = clientTLS(&c.PeerTLS, c.Logger); err != nil {
-			return t, badFiles("peer-", &c.PeerTLS, err)
+			return t, tlsFilesError("peer-", &c.PeerTLS, err)
 		}
 	}
 	return t, nil
@@ -88,19 +88,19 @@ func completeTLS(c *config.Config) error {
 		c.PeerTLS.ServerName = c.Discovery.SRV // members' certificates must be valid for the discovery domain
 	}
 	suites, err1 := tlsutil.GetCipherSuites(c.CipherSuites)
-	lowest, err2 := tlsutil.GetTLSVersion(c.TLSMinVersion)
-	highest, err3 := tlsutil.GetTLSVersion(c.TLSMaxVersion)
+	minVersion, err2 := tlsutil.GetTLSVersion(c.TLSMinVersion)
+	maxVersion, err3 := tlsutil.GetTLSVersion(c.TLSMaxVersion)
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return err // unreachable: Validate has checked these values
 	}
-	for end, info := range map[string]*transport.TLSInfo{"client": &c.ClientTLS, "peer": &c.PeerTLS} {
-		info.CipherSuites, info.MinVersion, info.MaxVersion = suites, lowest, highest
-		info.HandshakeFailure = rejected(c.Logger, end)
+	for kind, info := range map[string]*transport.TLSInfo{"client": &c.ClientTLS, "peer": &c.PeerTLS} {
+		info.CipherSuites, info.MinVersion, info.MaxVersion = suites, minVersion, maxVersion
+		info.HandshakeFailure = handshakeFailureLogger(c.Logger, kind)
 	}
 	return nil
 }
 
-func badFiles(prefix string, info *transport.TLSInfo, err error) error {
+func tlsFilesError(prefix string, info *transport.TLSInfo, err error) error {
 	s := fmt.Sprintf("--%scert-file=%s, --%skey-file=%s", prefix, info.CertFile, prefix, info.KeyFile)
 	if info.TrustedCAFile != "" {
 		s += fmt.Sprintf(", --%strusted-ca-file=%s", prefix, info.TrustedCAFile)
@@ -128,31 +128,31 @@ func selfSign(c *config.Config, flag string, info *transport.TLSInfo, auto bool,
 	if lg == nil {
 		lg = zap.NewNop()
 	}
-	made, err := transport.SelfCert(lg, path.Join(c.DataDir, datadir.FixturesDir, dir), hosts, c.SelfSignedYears)
+	generated, err := transport.SelfCert(lg, path.Join(c.DataDir, datadir.FixturesDir, dir), hosts, c.SelfSignedYears)
 	if err != nil {
 		return fmt.Errorf("--%s: %w", flag, err)
 	}
-	*info = made
+	*info = generated
 	return nil
 }
 
 // plaintextWarningInterval is the minimum interval between warnings about plaintext clients.
-const plainWarnings = time.Hour
+const plaintextWarningInterval = time.Hour
 
 // handshakeFailureLogger returns a function that logs a failed handshake with the client's address and
 // certificate. Because probes may connect every few seconds, clients that only connect cause no warning, and
 // plaintext HTTP clients cause at most one per hour.
-func rejected(log *slog.Logger, end string) func(*tls.Conn, error) {
-	plain := rate.Sometimes{Interval: plainWarnings}
+func handshakeFailureLogger(log *slog.Logger, kind string) func(*tls.Conn, error) {
+	plain := rate.Sometimes{Interval: plaintextWarningInterval}
 	return func(conn *tls.Conn, err error) {
-		tell := log.Warn
+		logf := log.Warn
 		var noTLS tls.RecordHeaderError
 		switch {
 		case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
-			tell = log.Debug
+			logf = log.Debug
 		case errors.As(err, &noTLS) && noTLS.Conn != nil: // the client does not speak TLS
-			tell = log.Debug
-			plain.Do(func() { tell = log.Warn })
+			logf = log.Debug
+			plain.Do(func() { logf = log.Warn })
 		}
 		st := conn.ConnectionState()
 		attrs := []any{"remote-addr", conn.RemoteAddr().String(), "server-name", st.ServerName}
@@ -164,6 +164,6 @@ func rejected(log *slog.Logger, end string) func(*tls.Conn, error) {
 			}
 			attrs = append(attrs, "ip-addresses", ips, "dns-names", cert.DNSNames)
 		}
-		tell("rejected connection on "+end+" endpoint", append(attrs, "error", err)...)
+		logf("rejected connection on "+kind+" endpoint", append(attrs, "error", err)...)
 	}
 }

@@ -176,9 +176,9 @@ func (m *testMember) handshake(t *testing.T, c *tls.Config) error {
 }
 
 // gRPC and HTTP of both versions are served at one address.
-func TestTLSServesAll(t *testing.T) {
+func TestTLSServesAllProtocols(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t, "ca")
+	a := newTestCA(t, "ca")
 	server := a.issue("server", "server", nil)
 	m := startMember(t, func(c *config.Config) {
 		c.ClientTLS.CertFile, c.ClientTLS.KeyFile = server.cert, server.key
@@ -209,11 +209,11 @@ func TestTLSServesAll(t *testing.T) {
 // The certificate determines which clients are accepted.
 func TestClientCertificates(t *testing.T) {
 	t.Parallel()
-	a, stranger := newAuthority(t, "ca"), newAuthority(t, "ca")
+	a, stranger := newTestCA(t, "ca"), newTestCA(t, "ca")
 	server := a.issue("server", "server", nil)
 	good, revoked := a.issue("good", "good", nil), a.issue("revoked", "revoked", nil)
-	old, early := a.issue("old", "old", expired), a.issue("early", "early", notYet)
-	other := a.issue("other", "other", elsewhere)
+	old, early := a.issue("old", "old", expired), a.issue("early", "early", notYetValid)
+	other := a.issue("other", "other", forOtherHost)
 	foreign := stranger.issue("foreign", "good", nil)
 	serverOnly := a.issue("serverOnly", "good", func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} })
 	m := startMember(t, func(c *config.Config) {
@@ -224,7 +224,7 @@ func TestClientCertificates(t *testing.T) {
 	})
 	for _, c := range []struct {
 		name string
-		cert *issued
+		cert *certFiles
 		says string // expected log text; "" for an accepted client
 	}{
 		{"good", &good, ""},
@@ -257,9 +257,9 @@ func TestClientCertificates(t *testing.T) {
 }
 
 // Certificates and the CRL are reloaded on every handshake.
-func TestCertificatesAreReadAnew(t *testing.T) {
+func TestCertificatesAreReloaded(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t, "ca")
+	a := newTestCA(t, "ca")
 	server, client := a.issue("server", "first", nil), a.issue("client", "client", nil)
 	crl := a.revoke("crl")
 	m := startMember(t, func(c *config.Config) {
@@ -310,7 +310,7 @@ func TestCertificatesAreReadAnew(t *testing.T) {
 
 func TestTLSVersionsAndSuites(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t, "ca")
+	a := newTestCA(t, "ca")
 	server := a.issue("server", "server", nil)
 	start := func(change func(*config.Config)) *testMember {
 		return startMember(t, func(c *config.Config) {
@@ -370,7 +370,7 @@ func TestAutoTLS(t *testing.T) {
 
 // Unusable files fail the start. The error names the flags and the file.
 func TestBadTLSFiles(t *testing.T) {
-	a := newAuthority(t, "ca")
+	a := newTestCA(t, "ca")
 	good, other := a.issue("good", "good", nil), a.issue("other", "other", nil)
 	garbage := filepath.Join(t.TempDir(), "garbage")
 	if err := os.WriteFile(garbage, []byte("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"), 0o600); err != nil {

@@ -9,49 +9,49 @@ import (
 )
 
 // groupCollectors returns metrics that sum the counters of all Raft groups on each scrape.
-func collectGroups(g *driver.Groups) []prometheus.Collector {
-	counter := func(name, help string, read func(driver.Counts) uint64) prometheus.Collector {
+func groupCollectors(g *driver.Groups) []prometheus.Collector {
+	counter := func(name, help string, read func(driver.Stats) uint64) prometheus.Collector {
 		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 {
 			sum := uint64(0)
 			for _, h := range g.All() {
-				sum += read(h.Counts())
+				sum += read(h.Stats())
 			}
 			return float64(sum)
 		})
 	}
 	return []prometheus.Collector{
 		counter("etcd_server_slow_apply_total", "The total number of slow apply requests (likely overloaded from slow disk).",
-			func(c driver.Counts) uint64 { return c.SlowApplies }),
+			func(c driver.Stats) uint64 { return c.SlowApplies }),
 		counter("etcd_server_heartbeat_send_failures_total", "The total number of leader heartbeat send failures (likely overloaded from slow disk).",
-			func(c driver.Counts) uint64 { return c.LateHeartbeats }),
+			func(c driver.Stats) uint64 { return c.LateHeartbeats }),
 		counter("etcd_server_slow_read_indexes_total", "The total number of pending read indexes not in sync with leader's or timed out read index requests.",
-			func(c driver.Counts) uint64 { return c.SlowReads }),
+			func(c driver.Stats) uint64 { return c.SlowReads }),
 		counter("etcd_server_read_indexes_failed_total", "The total number of failed read indexes seen.",
-			func(c driver.Counts) uint64 { return c.FailedReads }),
+			func(c driver.Stats) uint64 { return c.FailedReads }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "etcd_server_snapshot_apply_in_progress_total", Help: "1 if the server is applying the incoming snapshot. 0 if none.",
 		}, func() float64 {
 			for _, h := range g.All() {
-				if h.Counts().Installing {
+				if h.Stats().InstallingSnapshot {
 					return 1
 				}
 			}
 			return 0
 		}),
-		groupLeaders{g},
+		groupLeaderCollector{g},
 	}
 }
 
 var descGroupHasLeader = prometheus.NewDesc("metastore_group_has_leader", "Whether a Raft group has a leader (1) or not (0).", []string{"group"}, nil)
 
 // groupLeaderCollector exports one has-leader gauge per Raft group.
-type groupLeaders struct{ *driver.Groups }
+type groupLeaderCollector struct{ *driver.Groups }
 
 // Describe implements prometheus.Collector.
-func (g groupLeaders) Describe(ch chan<- *prometheus.Desc) { ch <- descGroupHasLeader }
+func (g groupLeaderCollector) Describe(ch chan<- *prometheus.Desc) { ch <- descGroupHasLeader }
 
 // Collect implements prometheus.Collector.
-func (g groupLeaders) Collect(ch chan<- prometheus.Metric) {
+func (g groupLeaderCollector) Collect(ch chan<- prometheus.Metric) {
 	for _, h := range g.All() {
 		has := 0.0
 		if h.Status().Leader != 0 {

@@ -35,10 +35,10 @@ type Metrics struct {
 
 // New creates the metrics that do not need a running member.
 func New() *Metrics {
-	log, engine, lease, work, peers := newLogMetrics(), newEngineMetrics(), newLeaseMetrics(), newWorkMetrics(), newPeerMetrics()
+	log, engine, lease, work, peers := newWALMetrics(), newEngineMetrics(), newLeaseMetrics(), newHostMetrics(), newPeerMetrics()
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	for _, part := range [][]prometheus.Collector{log.all(), engine.all(), lease.all(), work.all(), peers.all(), fileMetrics(), neverHere()} {
+	for _, part := range [][]prometheus.Collector{log.all(), engine.all(), lease.all(), work.all(), peers.all(), fdMetrics(), compatibilityMetrics()} {
 		r.MustRegister(part...)
 	}
 	return &Metrics{Registry: r, Log: log, Engine: engine, Lease: lease, Host: work, Peers: peers, peers: peers}
@@ -48,7 +48,7 @@ func New() *Metrics {
 // contacts its peers.
 func (m *Metrics) AddMember(id uint64, groups *driver.Groups, features featuregate.MutableFeatureGate) {
 	m.peers.self = strconv.FormatUint(id, 16)
-	m.Registry.MustRegister(append(collectGroups(groups), featureMetrics(features))...)
+	m.Registry.MustRegister(append(groupCollectors(groups), featureMetrics(features))...)
 }
 
 func newCounter(name, help string) prometheus.Counter {
@@ -65,7 +65,7 @@ func newHistogram(name, help string, start float64, buckets int) prometheus.Hist
 }
 
 // fdMetrics returns gauges that read the file descriptor usage and limit on each scrape.
-func fileMetrics() []prometheus.Collector {
+func fdMetrics() []prometheus.Collector {
 	gauge := func(name, help string, read func() (uint64, error)) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
 			n, _ := read() // 0 on platforms where it is unknown
@@ -95,7 +95,7 @@ func featureMetrics(g featuregate.MutableFeatureGate) prometheus.Collector {
 
 // compatibilityMetrics returns the etcd metrics that do not apply to a MetaStore member. Dashboards and tests
 // expect them, so they exist and stay at 0. Each help text gives the reason.
-func neverHere() []prometheus.Collector {
+func compatibilityMetrics() []prometheus.Collector {
 	const (
 		tree    = "Always empty: the storage engines have no B+ tree to rebalance or spill."
 		records = "Always empty: snapshots are not marshalled, because the storage engine holds the state."

@@ -25,7 +25,7 @@ type peerMetrics struct {
 type transferMetrics struct {
 	succeeded, failed *prometheus.CounterVec
 	inflight          *prometheus.GaugeVec
-	took              *prometheus.HistogramVec
+	duration          *prometheus.HistogramVec
 }
 
 func newPeerMetrics() *peerMetrics {
@@ -56,7 +56,7 @@ func newTransferMetrics(verb, nouns, label string) transferMetrics {
 		succeeded: prometheus.NewCounterVec(prometheus.CounterOpts{Name: name + "_success", Help: "Total number of successful snapshot " + nouns}, labels),
 		failed:    prometheus.NewCounterVec(prometheus.CounterOpts{Name: name + "_failures", Help: "Total number of snapshot " + verb + " failures"}, labels),
 		inflight:  prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name + "_inflights_total", Help: "Total number of inflight snapshot " + nouns}, labels),
-		took: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: name + "_total_duration_seconds", Help: "Total latency distributions of v3 snapshot " + nouns,
 			Buckets: prometheus.ExponentialBuckets(0.1, 2, 10),
 		}, labels),
@@ -64,11 +64,11 @@ func newTransferMetrics(verb, nouns, label string) transferMetrics {
 }
 
 func (m transferMetrics) all() []prometheus.Collector {
-	return []prometheus.Collector{m.succeeded, m.failed, m.inflight, m.took}
+	return []prometheus.Collector{m.succeeded, m.failed, m.inflight, m.duration}
 }
 
 // begin records the start of a snapshot transfer. The caller must call done with the result.
-func (m transferMetrics) begin(id string) (ended func(error)) {
+func (m transferMetrics) begin(id string) (done func(error)) {
 	begin := time.Now()
 	m.inflight.WithLabelValues(id).Inc()
 	return func(err error) {
@@ -78,7 +78,7 @@ func (m transferMetrics) begin(id string) (ended func(error)) {
 			return
 		}
 		m.succeeded.WithLabelValues(id).Inc()
-		m.took.WithLabelValues(id).Observe(time.Since(begin).Seconds())
+		m.duration.WithLabelValues(id).Observe(time.Since(begin).Seconds())
 	}
 }
 
@@ -91,22 +91,22 @@ func (m *peerMetrics) all() []prometheus.Collector {
 // resolving a metric exports it before anything has happened.
 func (m *peerMetrics) Peer(id uint64) peer.PeerObserver {
 	other := strconv.FormatUint(id, 16)
-	return &onePeer{
+	return &peerObserver{
 		m: m, id: other,
 		sent: m.sent.WithLabelValues(other), received: m.received.WithLabelValues(other), roundTrip: m.roundTrip.WithLabelValues(other),
 	}
 }
 
-type onePeer struct {
+type peerObserver struct {
 	m              *peerMetrics
 	id             string
 	sent, received prometheus.Counter
 	roundTrip      prometheus.Observer
 }
 
-func (p *onePeer) Connected(now bool) {
+func (p *peerObserver) Connected(connected bool) {
 	gauge := p.m.active.WithLabelValues(p.m.self, p.id)
-	if now {
+	if connected {
 		gauge.Set(1)
 		return
 	}
@@ -114,20 +114,20 @@ func (p *onePeer) Connected(now bool) {
 	p.m.disconnected.WithLabelValues(p.m.self, p.id).Inc()
 }
 
-func (p *onePeer) Sent(sizeBytes int, err error) {
+func (p *peerObserver) Sent(sizeBytes int, err error) {
 	p.sent.Add(float64(sizeBytes))
 	if err != nil {
 		p.m.sendFailures.WithLabelValues(p.id).Inc()
 	}
 }
 
-func (p *onePeer) Received(sizeBytes int, err error) {
+func (p *peerObserver) Received(sizeBytes int, err error) {
 	p.received.Add(float64(sizeBytes))
 	if err != nil {
 		p.m.receiveFailures.WithLabelValues(p.id).Inc()
 	}
 }
 
-func (p *onePeer) RoundTrip(took time.Duration)  { p.roundTrip.Observe(took.Seconds()) }
-func (p *onePeer) SendsSnapshot() func(error)    { return p.m.sends.begin(p.id) }
-func (p *onePeer) ReceivesSnapshot() func(error) { return p.m.receives.begin(p.id) }
+func (p *peerObserver) RoundTrip(duration time.Duration)    { p.roundTrip.Observe(duration.Seconds()) }
+func (p *peerObserver) SnapshotSendStarted() func(error)    { return p.m.sends.begin(p.id) }
+func (p *peerObserver) SnapshotReceiveStarted() func(error) { return p.m.receives.begin(p.id) }

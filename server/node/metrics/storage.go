@@ -7,24 +7,24 @@ import (
 )
 
 // walMetrics observes the WAL.
-type logMetrics struct {
+type walMetrics struct {
 	write, sync prometheus.Histogram
 	bytes       prometheus.Gauge
 }
 
-func newLogMetrics() logMetrics {
-	return logMetrics{
+func newWALMetrics() walMetrics {
+	return walMetrics{
 		write: newHistogram("etcd_disk_wal_write_duration_seconds", "The latency distributions of write called by WAL.", 0.001, 14),
 		sync:  newHistogram("etcd_disk_wal_fsync_duration_seconds", "The latency distributions of fsync called by WAL.", 0.001, 14),
 		bytes: newGauge("etcd_disk_wal_write_bytes_total", "Total number of bytes written in WAL."), // a gauge in etcd, too
 	}
 }
 
-func (m logMetrics) all() []prometheus.Collector {
+func (m walMetrics) all() []prometheus.Collector {
 	return []prometheus.Collector{m.write, m.sync, m.bytes}
 }
 
-func (m logMetrics) Appended(sizeBytes int, write, sync time.Duration) {
+func (m walMetrics) Appended(sizeBytes int, write, sync time.Duration) {
 	m.bytes.Add(float64(sizeBytes))
 	m.write.Observe(write.Seconds())
 	m.sync.Observe(sync.Seconds())
@@ -34,7 +34,7 @@ func (m logMetrics) Appended(sizeBytes int, write, sync time.Duration) {
 // because the WAL has the same data.
 type engineMetrics struct {
 	commit, commitWrite, defragment prometheus.Histogram
-	defragmenting, views            prometheus.Gauge
+	defragmenting, openSnapshots    prometheus.Gauge
 }
 
 func newEngineMetrics() engineMetrics {
@@ -44,29 +44,29 @@ func newEngineMetrics() engineMetrics {
 			"commit, which in MetaStore is the whole commit.", 0.001, 14),
 		defragment:    newHistogram("etcd_disk_backend_defrag_duration_seconds", "The latency distribution of backend defragmentation.", 0.1, 13),
 		defragmenting: newGauge("etcd_disk_defrag_inflight", "Whether or not defrag is active on the member. 1 means active, 0 means not."),
-		views:         newGauge("etcd_mvcc_db_open_read_transactions", "The number of currently open storage engine snapshots."),
+		openSnapshots: newGauge("etcd_mvcc_db_open_read_transactions", "The number of currently open storage engine snapshots."),
 	}
 }
 
 func (m engineMetrics) all() []prometheus.Collector {
-	return []prometheus.Collector{m.commit, m.commitWrite, m.defragment, m.defragmenting, m.views}
+	return []prometheus.Collector{m.commit, m.commitWrite, m.defragment, m.defragmenting, m.openSnapshots}
 }
 
-func (m engineMetrics) Applied(took time.Duration) {
-	s := took.Seconds()
+func (m engineMetrics) Applied(duration time.Duration) {
+	s := duration.Seconds()
 	m.commit.Observe(s)
 	m.commitWrite.Observe(s)
 }
 
 func (m engineMetrics) DefragmentBegins() { m.defragmenting.Inc() }
 
-func (m engineMetrics) DefragmentEnds(took time.Duration) {
+func (m engineMetrics) DefragmentEnds(duration time.Duration) {
 	m.defragmenting.Dec()
-	m.defragment.Observe(took.Seconds())
+	m.defragment.Observe(duration.Seconds())
 }
 
-func (m engineMetrics) SnapshotOpened() { m.views.Inc() }
-func (m engineMetrics) SnapshotClosed() { m.views.Dec() }
+func (m engineMetrics) SnapshotOpened() { m.openSnapshots.Inc() }
+func (m engineMetrics) SnapshotClosed() { m.openSnapshots.Dec() }
 
 // leaseMetrics observes lease grants, revocations and renewals.
 type leaseMetrics struct {

@@ -12,31 +12,31 @@ import (
 )
 
 // hostMetrics observes applies, compactions, flushes, snapshots and learner promotions.
-type workMetrics struct {
-	apply                    prometheus.Observer
-	applyVec                 *prometheus.HistogramVec
-	pause, indexPause, sweep prometheus.Histogram
-	sweptRows                prometheus.Counter
-	lastSweep                prometheus.Gauge
-	flush, flushSync         prometheus.Histogram
-	snapshot, snapshotSync   prometheus.Histogram
-	promoted                 prometheus.Counter
-	notPromoted              *prometheus.CounterVec
-	expiredLeases            prometheus.Counter
+type hostMetrics struct {
+	apply                                   prometheus.Observer
+	applyVec                                *prometheus.HistogramVec
+	compactionPause, indexPause, compaction prometheus.Histogram
+	compactedRows                           prometheus.Counter
+	lastCompaction                          prometheus.Gauge
+	flush, flushSync                        prometheus.Histogram
+	snapshot, snapshotSync                  prometheus.Histogram
+	promoted                                prometheus.Counter
+	promoteFailures                         *prometheus.CounterVec
+	expiredLeases                           prometheus.Counter
 }
 
-func newWorkMetrics() workMetrics {
-	m := workMetrics{
+func newHostMetrics() hostMetrics {
+	m := hostMetrics{
 		applyVec: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "etcd_server_apply_duration_seconds", Help: "The latency distributions of applying a batch of committed entries.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 2, 20),
 		}, []string{"version", "op", "success"}),
-		pause: newHistogram("etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds", "Bucketed histogram of apply pauses while compaction removes rows.", 1, 13),
+		compactionPause: newHistogram("etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds", "Bucketed histogram of apply pauses while compaction removes rows.", 1, 13),
 		indexPause: newHistogram("etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds", "Bucketed histogram of index compaction pause "+
 			"duration. The index is compacted during the same pauses as the database.", 0.5, 14),
-		sweep:     newHistogram("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds", "Bucketed histogram of db compaction total duration.", 100, 14),
-		sweptRows: newCounter("etcd_debugging_mvcc_db_compaction_keys_total", "Total number of db keys compacted."),
-		lastSweep: newGauge("etcd_debugging_mvcc_db_compaction_last", "The unix time of the last db compaction. Resets to 0 on start."),
+		compaction:     newHistogram("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds", "Bucketed histogram of db compaction total duration.", 100, 14),
+		compactedRows:  newCounter("etcd_debugging_mvcc_db_compaction_keys_total", "Total number of db keys compacted."),
+		lastCompaction: newGauge("etcd_debugging_mvcc_db_compaction_last", "The unix time of the last db compaction. Resets to 0 on start."),
 		flush: newHistogram("etcd_debugging_snap_save_total_duration_seconds", "The total latency distributions of flushing the "+
 			"state to disk and truncating the Raft log.", 0.001, 14),
 		flushSync: newHistogram("etcd_snap_fsync_duration_seconds", "The latency distributions of flushing the state to disk "+
@@ -44,7 +44,7 @@ func newWorkMetrics() workMetrics {
 		snapshot:     newHistogram("etcd_snap_db_save_total_duration_seconds", "The total latency distributions of storing a received snapshot.", 0.1, 10),
 		snapshotSync: newHistogram("etcd_snap_db_fsync_duration_seconds", "The latency distributions of fsyncing a received snapshot.", 0.001, 14),
 		promoted:     newCounter("etcd_server_learner_promote_successes", "The total number of successful learner promotions while this member is leader."),
-		notPromoted: prometheus.NewCounterVec(prometheus.CounterOpts{
+		promoteFailures: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "etcd_server_learner_promote_failures",
 			Help: "The total number of failed learner promotions (likely learner not ready) while this member is leader.",
 		}, []string{"Reason"}),
@@ -54,44 +54,44 @@ func newWorkMetrics() workMetrics {
 	return m
 }
 
-func (m workMetrics) all() []prometheus.Collector {
-	return []prometheus.Collector{m.applyVec, m.pause, m.indexPause, m.sweep, m.sweptRows, m.lastSweep,
-		m.flush, m.flushSync, m.snapshot, m.snapshotSync, m.promoted, m.notPromoted, m.expiredLeases}
+func (m hostMetrics) all() []prometheus.Collector {
+	return []prometheus.Collector{m.applyVec, m.compactionPause, m.indexPause, m.compaction, m.compactedRows, m.lastCompaction,
+		m.flush, m.flushSync, m.snapshot, m.snapshotSync, m.promoted, m.promoteFailures, m.expiredLeases}
 }
 
-func (m workMetrics) Applied(took time.Duration) { m.apply.Observe(took.Seconds()) }
+func (m hostMetrics) Applied(duration time.Duration) { m.apply.Observe(duration.Seconds()) }
 
-func (m workMetrics) Swept(pause time.Duration, rows uint64) {
+func (m hostMetrics) CompactionStep(pause time.Duration, rows uint64) {
 	ms := pause.Seconds() * 1e3
-	m.pause.Observe(ms)
+	m.compactionPause.Observe(ms)
 	m.indexPause.Observe(ms)
-	m.sweptRows.Add(float64(rows))
+	m.compactedRows.Add(float64(rows))
 }
 
-func (m workMetrics) SweepEnded(took time.Duration) {
-	m.sweep.Observe(took.Seconds() * 1e3)
-	m.lastSweep.SetToCurrentTime()
+func (m hostMetrics) CompactionFinished(duration time.Duration) {
+	m.compaction.Observe(duration.Seconds() * 1e3)
+	m.lastCompaction.SetToCurrentTime()
 }
 
-func (m workMetrics) Flushed(sync, total time.Duration) {
+func (m hostMetrics) Flushed(sync, total time.Duration) {
 	m.flushSync.Observe(sync.Seconds())
 	m.flush.Observe(total.Seconds())
 }
 
-func (m workMetrics) SnapshotStored(sync, total time.Duration) {
+func (m hostMetrics) SnapshotStored(sync, total time.Duration) {
 	m.snapshotSync.Observe(sync.Seconds())
 	m.snapshot.Observe(total.Seconds())
 }
 
-func (m workMetrics) Promoted(err error) {
+func (m hostMetrics) Promoted(err error) {
 	if err == nil {
 		m.promoted.Inc()
 		return
 	}
-	m.notPromoted.WithLabelValues(promoteReason(err)).Inc()
+	m.promoteFailures.WithLabelValues(promoteReason(err)).Inc()
 }
 
-func (m workMetrics) Expiring(_ state.KeyspaceID, _ uint64, leases []lease.ID) {
+func (m hostMetrics) LeasesExpired(_ state.KeyspaceID, _ uint64, leases []lease.ID) {
 	m.expiredLeases.Add(float64(len(leases)))
 }
 

@@ -23,16 +23,16 @@ import (
 // Raft groups share each part equally. When a group is added, the running groups keep their larger shares
 // until the next restart. With up to three groups, the remainder covers the difference.
 const (
-	unflushedShare = 8
-	flushShare     = 32
+	unflushedDivisor = 8
+	flushDivisor     = 32
 	// requestsVolumeDivisor and pendingVolumeDivisor limit in-flight requests.
-	requestsVolumeShare = 32
-	pendingVolumeShare  = 16
-	catchUpShare        = 32
-	segmentShare        = 128
+	requestsVolumeDivisor = 32
+	pendingVolumeDivisor  = 16
+	catchUpDivisor        = 32
+	segmentDivisor        = 128
 
 	// 1/reserveDivisor of the volume, up to maxReserveBytes, must stay free while a snapshot is received.
-	reserveShare    = 16
+	reserveDivisor  = 16
 	maxReserveBytes = 64 << 20
 
 	minSegmentBytes, maxSegmentBytes = 1 << 20, 64 << 20
@@ -41,8 +41,8 @@ const (
 	// retains entries for members that are catching up after a snapshot. A third of this reserve is for
 	// unflushed entries, because applies then wait for a flush at half the usual limit. Flushes and
 	// compactions need the rest.
-	keepingShare           = 3.0 / 16
-	maxKeepingReserveBytes = maxHeadroomBytes / 2
+	retentionReserveFraction = 3.0 / 16
+	maxRetentionReserveBytes = maxHeadroomBytes / 2
 	// maxLogBytes is the maximum size to which the WAL may grow for those members. A restart has to read all
 	// of it.
 	maxLogBytes = 8 << 30
@@ -54,29 +54,29 @@ const (
 type volumeBytes int64
 
 // segmentBytes returns the WAL segment size.
-func (v volumeBytes) segment() int64 {
+func (v volumeBytes) segmentBytes() int64 {
 	if v == 0 {
 		return 0
 	}
-	return min(max(int64(v)/segmentShare, minSegmentBytes), maxSegmentBytes)
+	return min(max(int64(v)/segmentDivisor, minSegmentBytes), maxSegmentBytes)
 }
 
 // logLimits returns the per-group Raft log limits for the given number of groups.
 func (v volumeBytes) logLimits(groups int) driver.LogLimits {
 	return driver.LogLimits{
-		FlushBytes:        min(int64(v)/flushShare, maxLogPartBytes) / int64(groups),
-		CatchUpBytes:      min(int64(v)/catchUpShare, maxLogPartBytes) / int64(groups),
-		MaxUnflushedBytes: int64(v) / unflushedShare / int64(groups),
+		FlushBytes:        min(int64(v)/flushDivisor, maxLogPartBytes) / int64(groups),
+		CatchUpBytes:      min(int64(v)/catchUpDivisor, maxLogPartBytes) / int64(groups),
+		MaxUnflushedBytes: int64(v) / unflushedDivisor / int64(groups),
 	}
 }
 
 // capBudget limits a budget for pending proposals to 1/divisor of the volume. A budget of 0 means
 // maxPendingBytes.
-func (v volumeBytes) bound(budget int64, share int64) int64 {
+func (v volumeBytes) capBudget(budget int64, divisor int64) int64 {
 	if v == 0 {
 		return budget
 	}
-	return min(cmp.Or(budget, maxPendingBytes), int64(v)/share)
+	return min(cmp.Or(budget, maxPendingBytes), int64(v)/divisor)
 }
 
 // maxQuota returns the largest quota that fits on the volume.
@@ -89,14 +89,14 @@ func (v volumeBytes) maxQuota(engine string) int64 {
 
 // reservedBytes returns the space that retained WAL entries and index checkpoints must leave free. The memory
 // engine also needs space to write another snapshot file.
-func (v volumeBytes) reserveFor(engine string, quota int64) int64 {
-	reserve := min(int64(keepingShare*float64(v)), maxKeepingReserveBytes)
+func (v volumeBytes) reservedBytes(engine string, quota int64) int64 {
+	reserve := min(int64(retentionReserveFraction*float64(v)), maxRetentionReserveBytes)
 	if engine == config.EngineMemory {
-		most := v.maxQuota(engine)
+		maxQuota := v.maxQuota(engine)
 		if quota >= 0 {
-			most = min(most, quota)
+			maxQuota = min(maxQuota, quota)
 		}
-		reserve += most
+		reserve += maxQuota
 	}
 	return reserve
 }

@@ -16,16 +16,16 @@ const mib, gib = 1 << 20, 1 << 30
 func TestPartsFitTheVolume(t *testing.T) {
 	for _, size := range []volumeBytes{200 * mib, 256 * mib, 512 * mib, gib, 5 * gib, 8 * gib, 20 * gib, 1 << 40} {
 		limits := size.logLimits(1)
-		log := limits.MaxUnflushedBytes + limits.CatchUpBytes + 4*size.segment()
+		log := limits.MaxUnflushedBytes + limits.CatchUpBytes + 4*size.segmentBytes()
 		if log > int64(size)/4 {
 			t.Errorf("volume of %d MiB: the log takes %d", size/mib, log/mib)
 		}
 		each := size.logLimits(3)
-		if 3*(each.MaxUnflushedBytes+each.CatchUpBytes)+4*size.segment() > log {
+		if 3*(each.MaxUnflushedBytes+each.CatchUpBytes)+4*size.segmentBytes() > log {
 			t.Errorf("volume of %d MiB: the log of three groups takes more than %d", size/mib, log/mib)
 		}
 		quota, dump := size.maxQuota(config.EngineRocksDB), size.maxQuota(config.EngineMemory)
-		added := 4 * size.segment()
+		added := 4 * size.segmentBytes()
 		for groups := 1; groups <= 3; groups++ {
 			l := size.logLimits(groups)
 			added += l.MaxUnflushedBytes + l.CatchUpBytes
@@ -40,26 +40,26 @@ func TestPartsFitTheVolume(t *testing.T) {
 			t.Errorf("volume of %d MiB: two dumps of %d beside a log of %d", size/mib, dump/mib, log/mib)
 		}
 	}
-	if v := volumeBytes(0); v.segment() != 0 || v.logLimits(1) != (driver.LogLimits{}) || v.bound(7, 2) != 7 {
+	if v := volumeBytes(0); v.segmentBytes() != 0 || v.logLimits(1) != (driver.LogLimits{}) || v.capBudget(7, 2) != 7 {
 		t.Error("an unknown volume bounds something")
 	}
 }
 
 // While the WAL retains entries for members that are catching up after a snapshot, a volume filled to its
 // quota still has space for the unflushed entries, and for writing them twice.
-func TestLogLeavesRoom(t *testing.T) {
+func TestWALLeavesFreeSpace(t *testing.T) {
 	for _, size := range []volumeBytes{200 * mib, 256 * mib, gib, 5 * gib} {
 		unflushed := size.logLimits(1).MaxUnflushedBytes / 2
-		if reserve := size.reserveFor(config.EngineRocksDB, int64(size)); reserve < 3*unflushed {
+		if reserve := size.reservedBytes(config.EngineRocksDB, int64(size)); reserve < 3*unflushed {
 			t.Errorf("volume of %d MiB: the log leaves %d", size/mib, reserve/mib)
 		}
 		dump := size.maxQuota(config.EngineMemory)
-		if reserve := size.reserveFor(config.EngineMemory, -1); reserve < dump+2*unflushed {
+		if reserve := size.reservedBytes(config.EngineMemory, -1); reserve < dump+2*unflushed {
 			t.Errorf("volume of %d MiB: the log leaves %d, and the next dump may have %d", size/mib, reserve/mib, dump/mib)
 		}
 	}
 	b := New(&config.Config{DataDir: t.TempDir(), StorageEngine: config.EngineRocksDB, QuotaBackendBytes: -1})
-	if room := b.LogRoom(maxLogBytes + 1); room >= 0 {
+	if room := b.LogHeadroom(maxLogBytes + 1); room >= 0 {
 		t.Errorf("a log that is too long for a start may take %d bytes more", room)
 	}
 }
@@ -82,7 +82,7 @@ func TestQuotaIsLoweredToTheVolume(t *testing.T) {
 	} {
 		var out bytes.Buffer
 		conf := config.Config{StorageEngine: c.engine, QuotaBackendBytes: c.quota, Logger: slog.New(slog.NewTextHandler(&out, nil))}
-		b := Shares{c: &conf, volume: c.volume}
+		b := Budgets{cfg: &conf, volume: c.volume}
 		b.FitQuota()
 		if conf.QuotaBackendBytes != c.want || strings.Contains(out.String(), "level=WARN") != (c.want != c.quota) {
 			t.Errorf("%s, volume %d MiB, quota %d: got %d, want %d; log %q", c.engine, c.volume/mib, c.quota, conf.QuotaBackendBytes, c.want, out.String())

@@ -16,8 +16,8 @@ import (
 
 // MarkReady is a callback for Dir.UpdateMarker. It marks the data directory as ready, after which a member
 // can start from its contents.
-func (s *Storage) Begin(m *datadir.Marker) error {
-	if err := s.Dir.RenewPlaceholder(m, s.o.Config.AsEtcd); err != nil {
+func (s *Storage) MarkReady(m *datadir.Marker) error {
+	if err := s.Dir.RenewPlaceholder(m, s.opts.Config.EtcdSettingsOnly); err != nil {
 		return err
 	}
 	m.Restoring, m.Ready = false, true
@@ -30,13 +30,13 @@ func (s *Storage) Bootstrap(id discovery.Identity) error {
 	if err := s.First.machine.Bootstrap(id.ClusterID, id.Members); err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
-	return s.beginLog(state.FirstGroup, state.First)
+	return s.initLog(state.FirstGroup, state.BootstrapEntry)
 }
 
 // initLog initializes a group's empty Raft log to start after the given entry.
-func (s *Storage) beginLog(id state.GroupID, at mvcc.Applied) error {
+func (s *Storage) initLog(id state.GroupID, at mvcc.Applied) error {
 	err := s.Log.Append([]wal.Write{{
-		Group:     replica.LogOf(s.Log, id).ID(),
+		Group:     replica.GroupLog(s.Log, id).ID(),
 		Reset:     &wal.Position{Index: at.Index, Term: at.Term},
 		HardState: &raftpb.HardState{Term: &at.Term, Commit: &at.Index},
 	}})
@@ -48,14 +48,14 @@ func (s *Storage) beginLog(id state.GroupID, at mvcc.Applied) error {
 
 // Recover verifies that the marker, the WAL and the state machine are consistent with each other, and
 // recovers the first group.
-func (s *Storage) MatchUp() error {
+func (s *Storage) Recover() error {
 	m := s.Dir.Marker()
 	cluster, _, err := m.IDs()
 	if err != nil {
 		return exit.Errorf(exit.Corrupt, "the marker contains invalid IDs: %w", err)
 	}
 	if got := s.First.machine.ClusterID(); got != 0 && got != cluster {
-		return exit.Errorf(exit.Foreign, "the data directory %s is marked as cluster %s, but its engine holds cluster %x", s.o.Config.DataDir, m.ClusterID, got)
+		return exit.Errorf(exit.WrongDataDir, "the data directory %s is marked as cluster %s, but its engine holds cluster %x", s.opts.Config.DataDir, m.ClusterID, got)
 	}
 	if err := s.PrepareLevel(s.First.machine.Level()); err != nil {
 		return err
@@ -66,11 +66,11 @@ func (s *Storage) MatchUp() error {
 // PrepareLevel records in the marker a feature level that the cluster uses or is about to use. Versions that
 // do not support this level then refuse to open the data directory.
 func (s *Storage) PrepareLevel(l state.Level) error {
-	return s.Dir.Change(func(m *datadir.Marker) error {
+	return s.Dir.UpdateMarker(func(m *datadir.Marker) error {
 		if m.Format < int(l) {
 			m.Format = int(l)
 			if l > m.InitialLevel { // a new cluster has no older version to roll back to
-				s.o.Config.Logger.Info("older versions can no longer use this data directory", "format", m.Format)
+				s.opts.Config.Logger.Info("older versions can no longer use this data directory", "format", m.Format)
 			}
 		}
 		return nil

@@ -11,21 +11,21 @@ import (
 )
 
 // Scripts written for etcd can detect that a member has started, unless it has MetaStore-specific settings.
-func TestLooksUsedToScripts(t *testing.T) {
+func TestPlaceholderForEtcdScripts(t *testing.T) {
 	for _, asEtcd := range []bool{true, false} {
 		f := memdisk.New(1)
 		d, err := datadir.Open(f, "data")
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := New(d, Options{Config: &config.Config{AsEtcd: asEtcd}})
-		if err := d.Write(datadir.Marker{Format: int(state.FirstLevel)}); err != nil {
+		s := New(d, Options{Config: &config.Config{EtcdSettingsOnly: asEtcd}})
+		if err := d.WriteMarker(datadir.Marker{Format: int(state.FirstLevel)}); err != nil {
 			t.Fatal(err)
 		}
 		if names, err := f.List("data/member/snap"); err == nil {
 			t.Errorf("a member that has not begun has %v", names)
 		}
-		if err := d.Change(s.Begin); err != nil || !d.Marker().Ready {
+		if err := d.UpdateMarker(s.MarkReady); err != nil || !d.Marker().Ready {
 			t.Fatal(err)
 		}
 		if names, err := f.List("data/member/snap"); (err == nil) != asEtcd || asEtcd && !slices.Equal(names, []string{"db"}) {

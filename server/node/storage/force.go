@@ -27,8 +27,8 @@ func (s *Storage) ForceNewCluster() (err error) {
 		return err
 	}
 	defer func() {
-		var coded *exit.Error
-		if err != nil && !errors.As(err, &coded) {
+		var exitErr *exit.Error
+		if err != nil && !errors.As(err, &exitErr) {
 			err = fmt.Errorf("--force-new-cluster: %w", err)
 		}
 	}()
@@ -40,10 +40,10 @@ func (s *Storage) ForceNewCluster() (err error) {
 	}
 	machines := []*state.Machine{s.First.machine}
 	defer func() {
-		for _, g := range s.further { // startup reopens these groups
+		for _, g := range s.additionalGroups { // startup reopens these groups
 			err = errors.Join(err, g.close())
 		}
-		s.further = nil
+		s.additionalGroups = nil
 	}()
 	for _, i := range s.First.machine.Groups() {
 		g, err := s.OpenGroup(i)
@@ -56,12 +56,12 @@ func (s *Storage) ForceNewCluster() (err error) {
 		}
 	}
 	if len(machines) > 1 {
-		begun := s.Dir.Marker()
-		begun.Forcing, begun.Forced = true, cmp.Or(s.o.Config.ForceNewClusterOnce, begun.Forced)
-		if err := s.Dir.Write(begun); err != nil {
+		marker := s.Dir.Marker()
+		marker.ForceInProgress, marker.ForceToken = true, cmp.Or(s.opts.Config.ForceNewClusterOnce, marker.ForceToken)
+		if err := s.Dir.WriteMarker(marker); err != nil {
 			return err
 		}
-		if err := s.fitTogether(machines[0], machines[1:]); err != nil {
+		if err := s.reconcileGroups(machines[0], machines[1:]); err != nil {
 			return err
 		}
 	}
@@ -75,7 +75,7 @@ func (s *Storage) ForceNewCluster() (err error) {
 
 // replayAll applies all of a group's entries in the WAL.
 func replayAll(all *wal.Log, m *state.Machine) error {
-	log := replica.LogOf(all, m.Group())
+	log := replica.GroupLog(all, m.Group())
 	return replica.Replay(log, m, log.LastIndex())
 }
 
@@ -83,7 +83,7 @@ func replayAll(all *wal.Log, m *state.Machine) error {
 // member that cannot continue alone fails before any membership changes.
 func (s *Storage) prepareForce(m *state.Machine, cluster, self uint64) error {
 	if index, _ := m.Applied(); index == 0 {
-		s.o.Config.Logger.Error("this member never received the data of a Raft group; that group's keyspaces will start empty", "group", m.Group())
+		s.opts.Config.Logger.Error("this member never received the data of a Raft group; that group's keyspaces will start empty", "group", m.Group())
 		return m.Bootstrap(cluster, []state.Member{{ID: self}})
 	}
 	if err := replayAll(s.Log, m); err != nil {
@@ -97,27 +97,27 @@ func (s *Storage) prepareForce(m *state.Machine, cluster, self uint64) error {
 
 // reconcileGroups updates the first group's keyspace catalog to match the other groups, for which this member
 // may have newer entries.
-func (s *Storage) fitTogether(first *state.Machine, others []*state.Machine) error {
+func (s *Storage) reconcileGroups(first *state.Machine, others []*state.Machine) error {
 	anyMissed := false
 	for _, m := range others {
-		for _, k := range first.MissedRevivals(m) {
-			s.o.Config.Logger.Warn("this member may have missed that a deleted keyspace was undeleted; the keyspace is now treated as "+
+		for _, k := range first.MissedUndeletes(m) {
+			s.opts.Config.Logger.Warn("this member may have missed that a deleted keyspace was undeleted; the keyspace is now treated as "+
 				"deleted and can be undeleted for a day, or until the member needs the space",
 				"keyspace", k.Info().Name, "id", k.ID(), "group", m.Group())
 		}
-		for _, k := range first.Missed(m) {
+		for _, k := range first.MissedKeyspaces(m) {
 			anyMissed = true
-			s.o.Config.Logger.Warn("this member has a keyspace that is missing from its catalog; the keyspace is now treated as "+
+			s.opts.Config.Logger.Warn("this member has a keyspace that is missing from its catalog; the keyspace is now treated as "+
 				"deleted and can be undeleted, without its settings, for a day or until the member needs the space",
 				"keyspace", k.Info().Name, "id", k.ID(), "group", m.Group())
-			if old := frozenFor(k.ID(), first, others); old != nil {
-				s.o.Config.Logger.Warn("this member missed that a new keyspace replaced an old one; the old keyspace stays in service and "+
+			if old := findReplacedKeyspace(k.ID(), first, others); old != nil {
+				s.opts.Config.Logger.Warn("this member missed that a new keyspace replaced an old one; the old keyspace stays in service and "+
 					"may lack the latest writes; undelete the new one under another name, export it, and restore the old one from that file",
 					"keyspace", old.Info().Name, "old-id", old.ID(), "new-id", k.ID())
 			}
 		}
 	}
-	if anyMissed && first.Level() < state.RetiringLevel { // safe, because no older member remains
+	if anyMissed && first.Level() < state.SoftDeleteLevel { // safe, because no older member remains
 		if err := s.PrepareLevel(state.NewestLevel); err != nil {
 			return err
 		}
@@ -125,14 +125,14 @@ func (s *Storage) fitTogether(first *state.Machine, others []*state.Machine) err
 			return err
 		}
 	}
-	return first.GoOnWith(others, time.Now())
+	return first.ReconcileGroups(others, time.Now())
 }
 
 // findReplacedKeyspace returns the keyspace that target was meant to replace, or nil.
-func frozenFor(target state.KeyspaceID, first *state.Machine, others []*state.Machine) *state.Keyspace {
+func findReplacedKeyspace(target state.KeyspaceID, first *state.Machine, others []*state.Machine) *state.Keyspace {
 	for _, m := range append([]*state.Machine{first}, others...) {
 		for _, k := range m.Keyspaces() {
-			if k.Info().Frozen == target {
+			if k.Info().FrozenFor == target {
 				return k
 			}
 		}
@@ -155,13 +155,13 @@ func raiseLevel(m *state.Machine) error {
 
 // forceGroup makes this member the only member of a group.
 func (s *Storage) forceGroup(m *state.Machine, self uint64) error {
-	if err := forgetOthers(m, self); err != nil {
+	if err := removeOtherMembers(m, self); err != nil {
 		return err
 	}
 	if _, err := m.Flush(); err != nil {
 		return err
 	}
-	log := replica.LogOf(s.Log, m.Group())
+	log := replica.GroupLog(s.Log, m.Group())
 	index, term := m.Applied()
 	hard := log.HardState()
 	if hard == nil { // this member never had the group
@@ -171,13 +171,13 @@ func (s *Storage) forceGroup(m *state.Machine, self uint64) error {
 	if err := s.Log.Append([]wal.Write{{Group: log.ID(), Reset: &wal.Position{Index: index, Term: term}, HardState: hard}}); err != nil {
 		return err
 	}
-	s.o.Config.Logger.Warn("forced a new cluster with this member as its only member", "member", fmt.Sprintf("%x", self), "group", m.Group(), "index", index)
+	s.opts.Config.Logger.Warn("forced a new cluster with this member as its only member", "member", fmt.Sprintf("%x", self), "group", m.Group(), "index", index)
 	return nil
 }
 
 // removeOtherMembers removes all other members from a group by applying membership changes as if they were
 // committed.
-func forgetOthers(m *state.Machine, self uint64) error {
+func removeOtherMembers(m *state.Machine, self uint64) error {
 	index, term := m.Applied()
 	var entries []state.Entry
 	change := func(kind state.MemberChangeKind, id uint64) {

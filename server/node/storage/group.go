@@ -23,7 +23,7 @@ type Group struct {
 type Host interface{ Machine() *state.Machine }
 
 // SetHost transfers ownership of the state machine to h. Call it before the host starts.
-func (g *Group) HandTo(h Host) { g.host = h }
+func (g *Group) SetHost(h Host) { g.host = h }
 
 // Machine returns the current state machine, or nil if it has not been opened.
 func (g *Group) Machine() *state.Machine {
@@ -45,23 +45,23 @@ func (g *Group) close() error {
 // an error, the group must not be opened again until Close has released what was opened.
 func (s *Storage) OpenGroup(i state.GroupInfo) (*Group, error) {
 	g := &Group{}
-	s.further = append(s.further, g)
+	s.additionalGroups = append(s.additionalGroups, g)
 	o, err := s.openGroupEngine(g, i.ID)
 	if err != nil {
 		return nil, err
 	}
-	g.Engines.HasImageRoom = s.o.Shares.HasImageRoom
+	g.Engines.HasCheckpointSpace = s.opts.Budgets.HasCheckpointSpace
 	if g.machine, err = s.openState(g.Engines, o); err != nil {
 		return nil, err
 	}
-	return g, s.matchUpGroup(g.machine, i)
+	return g, s.recoverGroup(g.machine, i)
 }
 
 // openGroupEngine opens the engine of a group other than the first, and returns the options for opening its
 // state machine.
 func (s *Storage) openGroupEngine(g *Group, id state.GroupID) (o state.Options, err error) {
-	if err := s.o.EngineBudget.Divide(1 + len(s.Home().Groups())); err != nil {
-		s.o.Config.Logger.Warn("the engines will exceed their memory budget until the next restart", "error", err)
+	if err := s.opts.EngineBudget.Divide(1 + len(s.FirstMachine().Groups())); err != nil {
+		s.opts.Config.Logger.Warn("the engines will exceed their memory budget until the next restart", "error", err)
 	}
 	var e engine.Engine
 	if g.Engines, e, err = replica.OpenEngines(s.Dir.FS(), s.Dir.EnginePath(id), s.opener(id)); err != nil {
@@ -72,40 +72,40 @@ func (s *Storage) openGroupEngine(g *Group, id state.GroupID) (o state.Options, 
 		return o, errors.Join(err, e.Close())
 	}
 	o = s.stateOptions(e)
-	o.Group, o.Home = id, s.Home
+	o.Group, o.FirstGroupMachine = id, s.FirstMachine
 	return o, nil
 }
 
 // recoverGroup verifies that a group's log and state machine are consistent with each other, and recovers the
 // group.
-func (s *Storage) matchUpGroup(m *state.Machine, i state.GroupInfo) error {
-	if err := s.beginGroup(m, i); err != nil {
+func (s *Storage) recoverGroup(m *state.Machine, i state.GroupInfo) error {
+	if err := s.bootstrapGroup(m, i); err != nil {
 		return err
 	}
 	return replica.Recover(s.Log, m)
 }
 
 // FirstMachine returns the current state machine of the first group.
-func (s *Storage) Home() *state.Machine { return s.First.Machine() }
+func (s *Storage) FirstMachine() *state.Machine { return s.First.Machine() }
 
 // bootstrapGroup writes a group's initial state if this member is one of the group's initial members. Other
 // members receive their state from the group's leader.
 //
 // An empty log means that this member has never participated in the group, so it cannot have lost any state.
-func (s *Storage) beginGroup(m *state.Machine, i state.GroupInfo) error {
-	log := replica.LogOf(s.Log, i.ID)
+func (s *Storage) bootstrapGroup(m *state.Machine, i state.GroupInfo) error {
+	log := replica.GroupLog(s.Log, i.ID)
 	applied, _ := m.Applied()
-	if log.HardState() != nil || log.LastIndex() > 0 || applied > state.First.Index {
+	if log.HardState() != nil || log.LastIndex() > 0 || applied > state.BootstrapEntry.Index {
 		return nil
 	}
 	cluster, self, err := s.Dir.Marker().IDs()
-	if err != nil || !slices.ContainsFunc(i.First, func(m state.Member) bool { return m.ID == self }) {
+	if err != nil || !slices.ContainsFunc(i.InitialMembers, func(m state.Member) bool { return m.ID == self }) {
 		return err
 	}
 	if applied == 0 {
-		if err := m.Bootstrap(cluster, i.First); err != nil {
+		if err := m.Bootstrap(cluster, i.InitialMembers); err != nil {
 			return err
 		}
 	}
-	return s.beginLog(i.ID, state.First)
+	return s.initLog(i.ID, state.BootstrapEntry)
 }

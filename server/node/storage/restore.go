@@ -69,8 +69,8 @@ func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 		return err
 	}
 	b := sizing.New(&c)
-	b.FindVolume()
-	s := New(dir, Options{Config: &c, Shares: b, Metrics: metrics.New()})
+	b.DetectVolumeSize()
+	s := New(dir, Options{Config: &c, Budgets: b, Metrics: metrics.New()})
 	err = s.restore(ctx, file, o, id)
 	if err = errors.Join(exit.WithCode(err), s.closeData()); err != nil {
 		return errors.Join(err, dir.AbortRestore(), dir.Close())
@@ -88,14 +88,14 @@ func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 // of starting empty.
 func (s *Storage) restore(ctx context.Context, file *etcdsnap.File, o RestoreOptions, id discovery.Identity) error {
 	m := datadir.Marker{
-		Format: int(state.FirstLevel), Engine: s.o.Config.StorageEngine, Token: s.o.Config.InitialClusterToken,
+		Format: int(state.FirstLevel), Engine: s.opts.Config.StorageEngine, Token: s.opts.Config.InitialClusterToken,
 		ClusterID: strconv.FormatUint(id.ClusterID, 16), MemberID: strconv.FormatUint(id.MemberID, 16),
 		Restoring: true, InitialLevel: min(id.InitialLevel, cmp.Or(o.MaxLevel, id.InitialLevel)),
 	}
 	if len(o.Keyspaces) > 0 {
 		m.Format = int(state.NewestLevel)
 	}
-	if err := s.Dir.Write(m); err != nil {
+	if err := s.Dir.WriteMarker(m); err != nil {
 		return err
 	}
 	if err := s.Dir.Clear(); err != nil {
@@ -105,32 +105,32 @@ func (s *Storage) restore(ctx context.Context, file *etcdsnap.File, o RestoreOpt
 	if err != nil {
 		return err
 	}
-	clusterID, err := s.fill(ctx, e, file, o, id)
+	clusterID, err := s.importSnapshot(ctx, e, file, o, id)
 	if err := errors.Join(err, e.Close()); err != nil {
 		return err
 	}
-	if err := s.beginLog(state.FirstGroup, state.First); err != nil {
+	if err := s.initLog(state.FirstGroup, state.BootstrapEntry); err != nil {
 		return err
 	}
-	return s.Dir.Change(func(m *datadir.Marker) error {
+	return s.Dir.UpdateMarker(func(m *datadir.Marker) error {
 		m.ClusterID = strconv.FormatUint(clusterID, 16)
-		return s.Begin(m)
+		return s.MarkReady(m)
 	})
 }
 
 // importSnapshot copies the snapshot into an engine, makes it durable, and writes an index checkpoint for the
 // first start. It returns the ID of the restored cluster.
-func (s *Storage) fill(ctx context.Context, e engine.Engine, file *etcdsnap.File, o RestoreOptions, id discovery.Identity) (uint64, error) {
-	rev, err := file.CopyTo(ctx, e, state.FirstGroup.Prefix(), o.BumpRevision, s.First.Engines.WriteImage)
+func (s *Storage) importSnapshot(ctx context.Context, e engine.Engine, file *etcdsnap.File, o RestoreOptions, id discovery.Identity) (uint64, error) {
+	rev, err := file.CopyTo(ctx, e, state.FirstGroup.Prefix(), o.BumpRevision, s.First.Engines.WriteCheckpoint)
 	if err != nil {
 		return 0, err
 	}
-	s.warnLeaseless(file, "default")
+	s.warnMissingLeases(file, "default")
 	var digest restoreDigest
 	digest.add(state.KeyspaceInfo{}, file.Digest())
-	if err := s.fillKeyspaces(ctx, e, o, rev, &digest); err != nil {
+	if err := s.importKeyspaces(ctx, e, o, rev, &digest); err != nil {
 		return 0, err
 	}
 	clusterID := id.RestoredClusterID(uint64(digest))
-	return clusterID, state.Found(e, state.FirstGroup, rev, clusterID, id.Members)
+	return clusterID, state.BootstrapEngine(e, state.FirstGroup, rev, clusterID, id.Members)
 }

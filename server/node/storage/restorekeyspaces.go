@@ -45,20 +45,20 @@ func (o RestoreOptions) withFile(k RestoredKeyspace, use func(*etcdsnap.File) er
 
 // importKeyspaces adds the keyspaces to an engine that already holds the default keyspace up to rev. It also
 // adds them to digest.
-func (s *Storage) fillKeyspaces(ctx context.Context, e engine.Engine, o RestoreOptions, rev int64, digest *restoreDigest) error {
+func (s *Storage) importKeyspaces(ctx context.Context, e engine.Engine, o RestoreOptions, rev int64, digest *restoreDigest) error {
 	lowestRev := int64(0)
 	if o.BumpRevision > 0 {
 		lowestRev = rev
 	}
-	made := make([]state.RestoredKeyspace, 0, len(o.Keyspaces))
+	restored := make([]state.RestoredKeyspace, 0, len(o.Keyspaces))
 	for _, k := range o.Keyspaces {
 		err := o.withFile(k, func(file *etcdsnap.File) error {
-			rev, err := file.CopyTo(ctx, state.Beside(e), state.KeyspacePrefix(k.Info.ID), o.BumpRevision, nil)
-			made = append(made, state.RestoredKeyspace{KeyspaceInfo: k.Info, Rev: rev})
+			rev, err := file.CopyTo(ctx, state.WithBatchedLoad(e), state.KeyspacePrefix(k.Info.ID), o.BumpRevision, nil)
+			restored = append(restored, state.RestoredKeyspace{KeyspaceInfo: k.Info, Rev: rev})
 			if o.BumpRevision > 0 {
 				lowestRev = max(lowestRev, rev)
 			}
-			s.warnLeaseless(file, k.Info.Name)
+			s.warnMissingLeases(file, k.Info.Name)
 			digest.add(k.Info, file.Digest())
 			return err
 		})
@@ -66,13 +66,13 @@ func (s *Storage) fillKeyspaces(ctx context.Context, e engine.Engine, o RestoreO
 			return err
 		}
 	}
-	return state.FoundKeyspaces(e, state.FirstGroup, made, lowestRev)
+	return state.BootstrapKeyspaces(e, state.FirstGroup, restored, lowestRev)
 }
 
 // warnMissingLeases warns about keys whose lease is not in the snapshot.
-func (s *Storage) warnLeaseless(file *etcdsnap.File, keyspace string) {
-	if keys := file.Leaseless(); keys > 0 {
-		s.o.Config.Logger.Warn("the leases of some keys are missing from the snapshot; these keys are restored without a lease and will not expire",
+func (s *Storage) warnMissingLeases(file *etcdsnap.File, keyspace string) {
+	if keys := file.KeysWithMissingLease(); keys > 0 {
+		s.opts.Config.Logger.Warn("the leases of some keys are missing from the snapshot; these keys are restored without a lease and will not expire",
 			"keys", keys, "keyspace", keyspace)
 	}
 }

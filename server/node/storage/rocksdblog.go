@@ -11,9 +11,9 @@ import (
 const expectedWarning = "opened without unique ID to verify"
 
 // rocksDBLogFilter is a log handler that drops expectedWarning.
-type rocksDBLog struct{ slog.Handler }
+type rocksDBLogFilter struct{ slog.Handler }
 
-func (l rocksDBLog) Handle(ctx context.Context, r slog.Record) error {
+func (l rocksDBLogFilter) Handle(ctx context.Context, r slog.Record) error {
 	expected := false
 	r.Attrs(func(a slog.Attr) bool {
 		expected = strings.Contains(a.Value.String(), expectedWarning)

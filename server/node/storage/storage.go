@@ -27,13 +27,13 @@ import (
 // Options configures how a member's data is opened.
 type Options struct {
 	Config  *config.Config
-	Shares  *sizing.Shares
+	Budgets *sizing.Budgets
 	Metrics *metrics.Metrics
 	// EngineBudget is the memory shared by the RocksDB engines of all groups. If it is nil, each engine has
 	// its own.
 	EngineBudget *rocksdb.Budget
 	// WrapOpener, if not nil, wraps the default engine opener of a group.
-	Opener func(id state.GroupID, usual engine.Opener) engine.Opener
+	WrapOpener func(id state.GroupID, base engine.Opener) engine.Opener
 	// OpenState, if not nil, replaces the default (fastest) way of opening a group's state machine. If it
 	// returns both a machine and an error, Close closes the machine.
 	OpenState func(*replica.Engines, state.Options) (*state.Machine, error)
@@ -47,12 +47,12 @@ type Storage struct {
 	// First is the first Raft group. It is empty until Open is called.
 	First *Group
 
-	o       Options
-	further []*Group
+	opts             Options
+	additionalGroups []*Group
 }
 
 // New returns an unopened Storage for a data directory. Close also closes dir.
-func New(dir *datadir.Dir, o Options) *Storage { return &Storage{Dir: dir, First: &Group{}, o: o} }
+func New(dir *datadir.Dir, o Options) *Storage { return &Storage{Dir: dir, First: &Group{}, opts: o} }
 
 // Open opens the WAL, and the engine and state machine of the first group.
 func (s *Storage) Open() error {
@@ -60,15 +60,15 @@ func (s *Storage) Open() error {
 	if err != nil {
 		return err
 	}
-	s.First.Engines.HasImageRoom = s.o.Shares.HasImageRoom
+	s.First.Engines.HasCheckpointSpace = s.opts.Budgets.HasCheckpointSpace
 	s.First.machine, err = s.openState(s.First.Engines, s.stateOptions(e))
 	return err
 }
 
 // openEngine opens the WAL and the engine of the first group.
 func (s *Storage) openEngine() (e engine.Engine, err error) {
-	c := s.o.Config
-	s.Log, err = wal.Open(wal.Options{FS: s.Dir.FS(), Dir: s.Dir.LogPath(), SegmentSizeBytes: s.o.Shares.SegmentBytes(), Logger: c.Logger, Observer: s.o.Metrics.Log})
+	c := s.opts.Config
+	s.Log, err = wal.Open(wal.Options{FS: s.Dir.FS(), Dir: s.Dir.LogPath(), SegmentSizeBytes: s.opts.Budgets.SegmentBytes(), Logger: c.Logger, Observer: s.opts.Metrics.Log})
 	if err != nil {
 		return nil, fmt.Errorf("open the WAL: %w", err)
 	}
@@ -77,11 +77,11 @@ func (s *Storage) openEngine() (e engine.Engine, err error) {
 }
 
 func (s *Storage) openState(engines *replica.Engines, o state.Options) (*state.Machine, error) {
-	if err := engines.Unremoved; err != nil {
-		s.o.Config.Logger.Warn("failed to remove obsolete data; will retry at the next start", "error", err)
+	if err := engines.CleanupErr; err != nil {
+		s.opts.Config.Logger.Warn("failed to remove obsolete data; will retry at the next start", "error", err)
 	}
-	if s.o.OpenState != nil {
-		return s.o.OpenState(engines, o)
+	if s.opts.OpenState != nil {
+		return s.opts.OpenState(engines, o)
 	}
 	m, err := engines.OpenState(o)
 	if err != nil {
@@ -92,34 +92,34 @@ func (s *Storage) openState(engines *replica.Engines, o state.Options) (*state.M
 
 func (s *Storage) stateOptions(e engine.Engine) state.Options {
 	// Simple tokens do not survive a restart.
-	tokens := auth.NewTokens(time.Duration(s.o.Config.AuthTokenTTLSeconds)*time.Second, time.Now)
-	return state.Options{Engine: e, Group: state.FirstGroup, Tokens: tokens, Leases: s.o.Metrics.Lease, OnImage: s.noteImage}
+	tokens := auth.NewTokens(time.Duration(s.opts.Config.AuthTokenTTLSeconds)*time.Second, time.Now)
+	return state.Options{Engine: e, Group: state.FirstGroup, Tokens: tokens, Leases: s.opts.Metrics.Lease, OnCheckpoint: s.logCheckpointResult}
 }
 
 // logCheckpointResult logs whether startup could load the index checkpoint, which is faster than rebuilding
 // the index.
-func (s *Storage) noteImage(err error) {
+func (s *Storage) logCheckpointResult(err error) {
 	switch {
 	case err == nil:
-		s.o.Config.Logger.Info("loaded the key index from its checkpoint")
-	case errors.Is(err, mvcc.ErrNoImage):
-		s.o.Config.Logger.Info("rebuilding the key index from all rows", "reason", err)
+		s.opts.Config.Logger.Info("loaded the key index from its checkpoint")
+	case errors.Is(err, mvcc.ErrCheckpointMismatch):
+		s.opts.Config.Logger.Info("rebuilding the key index from all rows", "reason", err)
 	default:
-		s.o.Config.Logger.Warn("rebuilding the key index from all rows because its checkpoint is unreadable", "error", err)
+		s.opts.Config.Logger.Warn("rebuilding the key index from all rows because its checkpoint is unreadable", "error", err)
 	}
 }
 
 func (s *Storage) opener(id state.GroupID) engine.Opener {
-	c := s.o.Config
-	var usual engine.Opener = memory.Opener{FS: s.Dir.FS(), Logger: c.Logger}
+	c := s.opts.Config
+	var base engine.Opener = memory.Opener{FS: s.Dir.FS(), Logger: c.Logger}
 	if c.StorageEngine == config.EngineRocksDB {
-		usual = rocksdb.Opener{Options: c.RocksDB, VolumeBytes: s.o.Shares.VolumeBytes(), Logger: slog.New(rocksDBLog{c.Logger.Handler()}), Budget: s.o.EngineBudget}
+		base = rocksdb.Opener{Options: c.RocksDB, VolumeBytes: s.opts.Budgets.VolumeBytes(), Logger: slog.New(rocksDBLogFilter{c.Logger.Handler()}), Budget: s.opts.EngineBudget}
 	}
-	usual = engine.Observe(usual, s.o.Metrics.Engine)
-	if s.o.Opener != nil {
-		return s.o.Opener(id, usual)
+	base = engine.Observe(base, s.opts.Metrics.Engine)
+	if s.opts.WrapOpener != nil {
+		return s.opts.WrapOpener(id, base)
 	}
-	return usual
+	return base
 }
 
 // Close closes everything that is open. The hosts must be closed first.
@@ -128,7 +128,7 @@ func (s *Storage) Close() error { return errors.Join(s.closeData(), s.Dir.Close(
 // closeData closes the engines and the WAL, but keeps the data directory locked.
 func (s *Storage) closeData() error {
 	var errs []error
-	for _, g := range slices.Concat(s.further, []*Group{s.First}) {
+	for _, g := range slices.Concat(s.additionalGroups, []*Group{s.First}) {
 		errs = append(errs, g.close())
 	}
 	if s.Log != nil {

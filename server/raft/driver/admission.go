@@ -17,62 +17,62 @@ import (
 type admissionGate struct {
 	// pending and noVoteTerm are owned by the raft goroutine. Vote requests for terms up to and including
 	// noVoteTerm are ignored.
-	waiting  bool
-	lastTerm uint64
+	pending    bool
+	noVoteTerm uint64
 }
 
 // Admit lets a member that started with an empty data directory participate in Raft. The member never votes
 // in terms up to and including term, which the caller must persist for later starts. See package admission.
-func (h *Host) Admit(term uint64) {
-	h.contacts.mu.Lock()
-	h.contacts.silent = false
-	h.contacts.mu.Unlock()
-	h.setPeers()
-	h.inbox.do(func(*replica.Replica) error {
-		if !h.admission.waiting {
+func (d *Driver) Admit(term uint64) {
+	d.peerDirectory.mu.Lock()
+	d.peerDirectory.muted = false
+	d.peerDirectory.mu.Unlock()
+	d.setPeers()
+	d.inbox.schedule(func(*replica.Replica) error {
+		if !d.admission.pending {
 			return nil
 		}
-		h.admission = admissionGate{lastTerm: term}
-		return h.startElection()
+		d.admission = admissionGate{noVoteTerm: term}
+		return d.startElection()
 	})
 }
 
 // ignores reports whether a message from a peer must be dropped.
 func (a *admissionGate) ignores(m *raftpb.Message) bool {
-	return a.waiting || m.GetType() == raftpb.MsgVote && m.GetTerm() <= a.lastTerm
+	return a.pending || m.GetType() == raftpb.MsgVote && m.GetTerm() <= a.noVoteTerm
 }
 
 const (
 	// followerBarrierTimeout limits how long AdmissionResponse waits for the latest membership on a follower.
-	answerBarrier = 200 * time.Millisecond
+	followerBarrierTimeout = 200 * time.Millisecond
 	// leaderBarrierTimeout is the same limit on the leader. It is longer because the new member depends on
 	// the leader's response and the quorum may be far away, but shorter than the new member's own timeout
 	// (see peer.FetchCluster).
-	leaderBarrier = 2 * time.Second
+	leaderBarrierTimeout = 2 * time.Second
 )
 
 // AdmissionResponse returns this member's term, whether it is the leader, and whether its Raft log is empty,
 // for a peer that awaits admission. If there may be a leader, it first performs a linearizable read, so that
 // the caller can fill in the remaining fields from the latest membership.
-func (h *Host) AnswerNewcomer(ctx context.Context) admission.Response {
-	before := h.Status()
-	a := admission.Response{Term: before.Term, Empty: h.log.LastIndex() == state.First.Index}
-	if a.Empty && before.Leader == 0 {
-		return a // the cluster is bootstrapping, and the other members are waiting for this response
+func (d *Driver) AdmissionResponse(ctx context.Context) admission.Response {
+	before := d.Status()
+	resp := admission.Response{Term: before.Term, Empty: d.log.LastIndex() == state.BootstrapEntry.Index}
+	if resp.Empty && before.Leader == 0 {
+		return resp // the cluster is bootstrapping, and the other members are waiting for this response
 	}
-	limit := answerBarrier
+	timeout := followerBarrierTimeout
 	if before.IsLeader() {
-		limit = leaderBarrier
+		timeout = leaderBarrierTimeout
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if err := h.ReadBarrier(ctx); err != nil {
+	if err := d.ReadBarrier(ctx); err != nil {
 		// Even without a leader, this member knows which members have started before. A joining member that
 		// it does not know yet will retry.
-		h.c.Logger.Debug("listing the members without a linearizable read", "error", err)
-		return a
+		d.cfg.Logger.Debug("listing the members without a linearizable read", "error", err)
+		return resp
 	}
-	after := h.Status()
-	a.Leads = before.IsLeader() && after.IsLeader() && after.Term == before.Term
-	return a
+	after := d.Status()
+	resp.IsLeader = before.IsLeader() && after.IsLeader() && after.Term == before.Term
+	return resp
 }

@@ -11,22 +11,22 @@ import (
 
 // An admitted member never votes in a term in which it may have voted before it lost its data, even after a
 // restart.
-func TestNewcomerGivesNoSecondVote(t *testing.T) {
+func TestAdmittedMemberNeverVotesTwice(t *testing.T) {
 	for _, term := range []uint64{4, 5, 6} {
-		c := newHost(t, memdisk.New(1), 1, 1, 2, 3).c
+		c := newDriver(t, memdisk.New(1), 1, 1, 2, 3).cfg
 		c.NoVoteTerm, c.Groups = 5, nil
-		h, err := New(c)
+		d, err := New(c)
 		if err != nil {
 			t.Fatal(err)
 		}
-		h.begin(&nobody{}, nil)
-		h.Receive(&raftpb.Message{
+		d.attachTransport(&noPeers{}, nil)
+		d.Receive(&raftpb.Message{
 			Type: raftpb.MsgVote.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: &term, Index: proto.Uint64(9), LogTerm: proto.Uint64(3),
 		})
-		if err := h.raftTurn(false); err != nil {
+		if err := d.stepRaft(false); err != nil {
 			t.Fatal(err)
 		}
-		if voted := h.Status().Term == term; voted != (term > 5) {
+		if voted := d.Status().Term == term; voted != (term > 5) {
 			t.Errorf("it votes in term %d: %v", term, voted)
 		}
 	}

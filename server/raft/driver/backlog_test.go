@@ -11,11 +11,11 @@ import (
 
 // A follower whose apply is blocked accepts no more entries than fit on its volume, and resumes later.
 // Uncommitted entries do not count, because applying them may depend on the next message.
-func TestFollowerWithAFullBacklogTakesNoEntries(t *testing.T) {
+func TestFullApplyBacklogDropsEntries(t *testing.T) {
 	const valueBytes, values = 1 << 10, 60
-	from := newHost(t, memdisk.New(2), 9, 1)
-	from.c.SnapshotEntries = 1000 // its log is never truncated
-	from.Start(&nobody{}, nil)
+	from := newDriver(t, memdisk.New(2), 9, 1)
+	from.cfg.SnapshotEntries = 1000 // its log is never truncated
+	from.Start(&noPeers{}, nil)
 	for range values {
 		if r, _, err := from.Propose(t.Context(), putValue(t, "k", make([]byte, valueBytes))); err != nil || r.Err != nil {
 			t.Fatal(err, r.Err)
@@ -28,14 +28,14 @@ func TestFollowerWithAFullBacklogTakesNoEntries(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	h := newHost(t, memdisk.New(1), 1, 1, 2, 3)
+	d := newDriver(t, memdisk.New(1), 1, 1, 2, 3)
 	limit := int64(16 * valueBytes)
-	h.retention.Limits = LogLimits{FlushBytes: limit / 4, CatchUpBytes: limit / 4, MaxUnflushedBytes: limit}
-	m, err := h.StartManually(&nobody{}, nil)
+	d.retention.Limits = LogLimits{FlushBytes: limit / 4, CatchUpBytes: limit / 4, MaxUnflushedBytes: limit}
+	m, err := d.StartManually(&noPeers{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer h.Close()
+	defer d.Close()
 	check := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -45,39 +45,39 @@ func TestFollowerWithAFullBacklogTakesNoEntries(t *testing.T) {
 	leader, self, term := uint64(2), uint64(1), entries[len(entries)-1].GetTerm()
 	// send sends the next entry and the commit index.
 	send := func(committed uint64) {
-		last := h.log.LastIndex()
-		lastTerm, err := h.log.Term(last)
+		last := d.log.LastIndex()
+		lastTerm, err := d.log.Term(last)
 		check(err)
-		h.Receive(&raftpb.Message{Type: raftpb.MsgApp.Enum(), From: &leader, To: &self, Term: &term,
+		d.Receive(&raftpb.Message{Type: raftpb.MsgApp.Enum(), From: &leader, To: &self, Term: &term,
 			Index: &last, LogTerm: &lastTerm, Entries: entries[last+1-first : last+2-first], Commit: &committed})
-		check(m.RaftTurn(false))
-		check(m.LogTurn())
+		check(m.StepRaft(false))
+		check(m.StepWAL())
 	}
 	for range values / 2 {
 		send(1)
 	}
-	if got := h.log.BytesSince(1); got < 3*limit/2 {
+	if got := d.log.BytesSince(1); got < 3*limit/2 {
 		t.Fatalf("it takes only %d bytes that are not committed", got)
 	}
-	send(h.log.LastIndex())
-	full := h.log.LastIndex()
+	send(d.log.LastIndex())
+	full := d.log.LastIndex()
 	for range 3 {
 		send(full)
 	}
-	if last := h.log.LastIndex(); last != full {
+	if last := d.log.LastIndex(); last != full {
 		t.Errorf("it takes the entries up to %d, and the log is full at %d", last, full)
 	}
 	room := int64(0)
-	h.c.LogRoom = func() int64 { return room }
+	d.cfg.WALHeadroomBytes = func() int64 { return room }
 	send(full)
-	if last := h.log.LastIndex(); last != full+1 {
+	if last := d.log.LastIndex(); last != full+1 {
 		t.Errorf("with room on the volume, the log ends at %d instead of %d", last, full+1)
 	}
 	full, room = full+1, -1
 
 	applied := make(chan error)
 	go func() {
-		_, err := m.ApplyTurn()
+		_, err := m.StepApply()
 		applied <- err
 	}()
 	for isApplied := false; !isApplied; time.Sleep(time.Millisecond) { // apply is waiting for a flush
@@ -86,11 +86,11 @@ func TestFollowerWithAFullBacklogTakesNoEntries(t *testing.T) {
 			check(err)
 			isApplied = true
 		default:
-			check(m.UpkeepTurn(false))
+			check(m.StepFlush(false))
 		}
 	}
 	send(full)
-	if last := h.log.LastIndex(); last != full+1 {
+	if last := d.log.LastIndex(); last != full+1 {
 		t.Errorf("once all is applied, the log ends at %d instead of %d", last, full+1)
 	}
 }

@@ -34,12 +34,12 @@ func (l *busyLog) TryAppend(writes []wal.Write) (bool, error) {
 }
 
 // capturingPeers is a transport that passes sent messages to the test.
-type answers struct {
-	nobody
+type capturingPeers struct {
+	noPeers
 	sent chan *raftpb.Message
 }
 
-func (a *answers) Send(messages []*raftpb.Message) {
+func (a *capturingPeers) Send(messages []*raftpb.Message) {
 	for _, m := range messages {
 		a.sent <- m
 	}
@@ -48,17 +48,17 @@ func (a *answers) Send(messages []*raftpb.Message) {
 // A member responds to heartbeats, even those with a new commit index, while another group's append is
 // stalled.
 func TestHeartbeatsWhileAnotherGroupAppends(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1, 2)
-	l := &busyLog{Log: h.c.Log, goOn: make(chan struct{})}
-	h.c.Log = l
-	a := &answers{sent: make(chan *raftpb.Message, 1000)}
-	h.Start(a, nil)
-	defer h.Close()
+	d := newDriver(t, memdisk.New(1), 1, 1, 2)
+	l := &busyLog{Log: d.cfg.Log, goOn: make(chan struct{})}
+	d.cfg.Log = l
+	a := &capturingPeers{sent: make(chan *raftpb.Message, 1000)}
+	d.Start(a, nil)
+	defer d.Close()
 	defer close(l.goOn)
 	ask := func(kind, want raftpb.MessageType, m *raftpb.Message) {
 		t.Helper()
 		m.Type, m.From, m.To, m.Term = kind.Enum(), proto.Uint64(2), proto.Uint64(1), proto.Uint64(2)
-		h.Receive(m)
+		d.Receive(m)
 		for limit := time.After(10 * time.Second); ; {
 			select {
 			case got := <-a.sent:

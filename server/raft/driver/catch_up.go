@@ -6,49 +6,49 @@ import "sync/atomic"
 // writes that this member acknowledged earlier, because the engine holds an older state and it is unknown
 // which of the last WAL entries are committed. The member is caught up once a linearizable read has
 // succeeded, and stays so until it stops.
-type freshness struct {
+type catchUpState struct {
 	// read is the result of that first linearizable read, or nil before it starts. It is owned by the raft
 	// goroutine.
-	read      <-chan error
-	isCurrent atomic.Bool
+	read     <-chan error
+	caughtUp atomic.Bool
 	// done is closed when caughtUp is set.
-	reached chan struct{}
+	done chan struct{}
 }
 
 // IsCaughtUp reports whether this member has caught up with the cluster since it started, and so may serve
 // its state to clients.
-func (h *Host) Current() bool { return h.current.isCurrent.Load() }
+func (d *Driver) IsCaughtUp() bool { return d.catchUp.caughtUp.Load() }
 
 // CaughtUp returns a channel that is closed once IsCaughtUp returns true.
-func (h *Host) BecomesCurrent() <-chan struct{} { return h.current.reached }
+func (d *Driver) CaughtUp() <-chan struct{} { return d.catchUp.done }
 
 // HasReplayedWAL reports whether this member has applied every entry that it knew to be committed when it
 // started. Without a leader, its view of the membership cannot get any more recent.
-func (h *Host) Replayed() bool {
-	applied, _ := h.machine.Load().Applied()
-	return applied >= h.committed
+func (d *Driver) HasReplayedWAL() bool {
+	applied, _ := d.machine.Load().Applied()
+	return applied >= d.startupCommitIndex
 }
 
 // checkCaughtUp starts the first linearizable read and polls its result. It is called at the end of every
 // raft step.
-func (h *Host) noteCurrent() {
-	c := &h.current
-	if c.isCurrent.Load() {
+func (d *Driver) checkCaughtUp() {
+	c := &d.catchUp
+	if c.caughtUp.Load() {
 		return
 	}
 	if c.read == nil {
-		read, err := h.replica.Reads.Add()
+		read, err := d.replica.Reads.Add()
 		if err != nil {
 			return // the driver is stopping
 		}
 		c.read = read
-		signal(h.inbox.wake)
+		signal(d.inbox.wake)
 	}
 	select {
 	case err := <-c.read:
 		if err == nil {
-			c.isCurrent.Store(true)
-			close(c.reached)
+			c.caughtUp.Store(true)
+			close(c.done)
 		}
 	default: // still pending
 	}

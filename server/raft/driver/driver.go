@@ -86,7 +86,7 @@ type Applier interface {
 type Events interface {
 	Publish(revisions []state.RevisionEvents)
 	// NeedsPrevKV reports whether upcoming events must include the previous key-value pair.
-	WantsPrevs() bool
+	NeedsPrevKV() bool
 	// Reset is called after a snapshot has replaced the keys.
 	Reset(keys watch.Source)
 }
@@ -105,7 +105,7 @@ type Config struct {
 	Incarnation uint64
 	// NeedsAdmission is set if the member has an empty data directory. It then participates in Raft only
 	// after Admit.
-	Newcomer bool
+	NeedsAdmission bool
 	// NoVoteTerm is the term that was passed to Admit in an earlier run, or 0 if the member needed no
 	// admission.
 	NoVoteTerm uint64
@@ -120,19 +120,19 @@ type Config struct {
 	Events Events
 	// CompactionBatchRows is the number of rows that a compaction removes between two applies. 0 selects the
 	// default.
-	CompactRows int
+	CompactionBatchRows int
 	// MinCheckpointKeys is the number of keys from which a running member writes index checkpoints. 0 selects
 	// the default.
-	MinImageKeys int
+	MinCheckpointKeys int
 	// CheckFreeSpace returns an error if the volume lacks the free space for that many more bytes of a
 	// received snapshot. If it is nil, free space is unlimited.
-	CheckRoom func(bytes int64) error
+	CheckFreeSpace func(bytes int64) error
 	// QuotaBytes returns the member's quota, which copies of keyspaces must stay below. If it is nil or
 	// returns a negative value, there is no quota.
 	QuotaBytes func() int64
 	// WALHeadroomBytes returns how much the WAL may still grow for members that are catching up after a
 	// snapshot. A negative value means that the WAL is over its limit. If it is nil, there is no limit.
-	LogRoom func() int64
+	WALHeadroomBytes func() int64
 	// WrapApplier, if set, wraps the applier. The simulator uses it to observe applied entries.
 	WrapApplier func(Applier) Applier
 	// WrapEvents, if set, wraps the receiver of all keyspaces' events. The simulator uses it to observe them.
@@ -152,7 +152,7 @@ type Config struct {
 	// MaxLearners is the maximum number of learners in the cluster; see state.MemberChange.
 	MaxLearners int32
 	// SlowApplyThreshold is the duration above which an apply is logged as slow. 0 disables the warning.
-	WarnApplyAfter time.Duration
+	SlowApplyThreshold time.Duration
 	// MaxPendingBytes limits the total size of pending proposals. 0 selects the default.
 	MaxPendingBytes int
 	// RequestTimeout limits how long a request waits for Raft.
@@ -165,14 +165,14 @@ type Config struct {
 	// InitialLevel is datadir.Marker.InitialLevel, which this member reports to its peers.
 	InitialLevel state.Level
 	// OnGroupAdded is called after a group was added to the cluster. It must not block.
-	OnGroups func()
+	OnGroupAdded func()
 	// OnRemoved is called once, when a peer reports that this member was removed from the cluster.
 	OnRemoved func()
 }
 
 // Driver runs one Raft group on this member.
-type Host struct {
-	c     Config
+type Driver struct {
+	cfg   Config
 	peers Peers
 	// log is this group's part of Config.Log.
 	log     *wal.Group
@@ -182,186 +182,186 @@ type Host struct {
 	inbox   inbox
 	appends queue[*replica.Append]
 	applies queue[applyJob]
-	reads   queue[*state.Reading]
+	scans   queue[*state.BackgroundScan]
 
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	// workers tracks the goroutines that Close waits for.
-	workers sync.WaitGroup
-	removed sync.Once
+	workers     sync.WaitGroup
+	removedOnce sync.Once
 
-	retention retention.Tracker
-	images    images
-	bigWrites bigWrites
+	retention    retention.Tracker
+	checkpoints  checkpointSchedule
+	reservations spaceReservations
 	// engineSwapMu is held from before the current engine is replaced until machine refers to the new engine.
-	adopting sync.Mutex
+	engineSwapMu sync.Mutex
 	// startupCommitIndex is the commit index that the WAL had when the driver was created.
-	committed uint64
-	counters  counters
-	leader    leaderWatch
-	contacts  contacts
+	startupCommitIndex uint64
+	counters           counters
+	leader             leaderState
+	peerDirectory      peerDirectory
 	// admission is owned by the raft goroutine.
-	admission admissionGate
-	current   freshness
-	load      load
-	overdue   overdue
+	admission     admissionGate
+	catchUp       catchUpState
+	writeLoad     writeLoad
+	proposalTimer proposalTimer
 	// groupSync, ticks and ticksWithoutLeader are owned by the raft goroutine. groupCount is owned by the
 	// apply goroutine, and is the number of groups at the last call of OnGroupAdded.
-	following following
+	groupSync groupSync
 	ticks     uint64
 	// lastHeardTick is the tick of the last message from each member. It is not maintained in the first
 	// group.
-	heard              map[uint64]uint64
+	lastHeardTick      map[uint64]uint64
 	ticksWithoutLeader int
-	groups             int
+	groupCount         int
 	leaderless         atomic.Bool
-	// lastStep is when the last raft step began. balanceCommitIndex is the commit index at the last leader
+	// commitMarkerName is when the last raft step began. balanceCommitIndex is the commit index at the last leader
 	// balancing check. Both are owned by the raft goroutine.
-	lastTurn   time.Time
-	spreadFrom uint64
+	lastStep           time.Time
+	balanceCommitIndex uint64
 	// heartbeats is owned by the raft goroutine, and compactions by the apply goroutine.
-	heartbeats heartbeatClock
-	sweeps     sweepClock
-	leaseClock leaseClock
+	heartbeats  heartbeatMonitor
+	compactions compactionTimer
+	leaseClock  leaseClock
 	// scanPacer is owned by the scan goroutine.
-	readPacer *pace.Pacer
+	scanPacer *pace.Pacer
 	// receiveMu is held while a snapshot is being received, so that only one is received at a time.
-	receiving sync.Mutex
+	receiveMu sync.Mutex
 	// offeredSnapshot is the received snapshot that Raft has yet to accept or ignore, or nil. It is owned by
 	// the raft goroutine.
-	offered *imported
+	offeredSnapshot *receivedSnapshot
 	// acceptedSnapshots holds the received snapshots that are waiting to be installed, by index.
-	accepted sync.Map
+	acceptedSnapshots sync.Map
 	// hashSem is a semaphore that allows one hash computation at a time.
-	hashing chan struct{}
+	hashSem chan struct{}
 	// memberChangeMu serializes checking and proposing membership changes.
-	changing sync.Mutex
+	memberChangeMu sync.Mutex
 }
 
 // New creates a driver and restores its replica from the WAL and the state machine. Nothing runs until Start
 // is called.
-func New(c Config) (*Host, error) {
-	if c.Observer == nil {
-		c.Observer = Unobserved{}
+func New(cfg Config) (*Driver, error) {
+	if cfg.Observer == nil {
+		cfg.Observer = NopObserver{}
 	}
-	if c.Runtime == nil {
-		c.Runtime = systemRuntime{}
+	if cfg.Runtime == nil {
+		cfg.Runtime = systemRuntime{}
 	}
-	if c.Events == nil {
-		c.Events = c.Hub
+	if cfg.Events == nil {
+		cfg.Events = cfg.Hub
 	}
-	if c.Groups == nil {
-		c.Groups = NewGroups(nil)
+	if cfg.Groups == nil {
+		cfg.Groups = NewGroups(nil)
 	}
-	if c.CompactRows == 0 {
-		c.CompactRows = compactRows
+	if cfg.CompactionBatchRows == 0 {
+		cfg.CompactionBatchRows = defaultCompactionBatchRows
 	}
-	if c.MinImageKeys == 0 {
-		c.MinImageKeys = minImageKeys
+	if cfg.MinCheckpointKeys == 0 {
+		cfg.MinCheckpointKeys = defaultMinCheckpointKeys
 	}
-	h := &Host{c: c, log: replica.LogOf(c.Log, c.Group), heard: map[uint64]uint64{}, hashing: make(chan struct{}, 1), heartbeats: heartbeatClock{interval: c.TickInterval}, sweeps: sweepClock{o: c.Observer, logger: c.Logger}}
-	h.admission = admissionGate{waiting: c.Newcomer, lastTerm: c.NoVoteTerm}
-	h.contacts.silent = c.Newcomer
-	h.machine.Store(c.Machine)
-	h.ctx, h.cancel = context.WithCancelCause(context.Background())
+	d := &Driver{cfg: cfg, log: replica.GroupLog(cfg.Log, cfg.Group), lastHeardTick: map[uint64]uint64{}, hashSem: make(chan struct{}, 1), heartbeats: heartbeatMonitor{interval: cfg.TickInterval}, compactions: compactionTimer{observer: cfg.Observer, logger: cfg.Logger}}
+	d.admission = admissionGate{pending: cfg.NeedsAdmission, noVoteTerm: cfg.NoVoteTerm}
+	d.peerDirectory.muted = cfg.NeedsAdmission
+	d.machine.Store(cfg.Machine)
+	d.ctx, d.cancel = context.WithCancelCause(context.Background())
 	r, err := replica.New(replica.Config{
-		ID: c.ID, ClusterID: c.ClusterID, Log: h.log, Machine: &h.machine,
-		Incarnation: c.Incarnation, ElectionTicks: c.ElectionTicks, HeartbeatTicks: 1,
-		PreVote: c.PreVote, MaxPendingBytes: c.MaxPendingBytes, Logger: c.Logger,
+		ID: cfg.ID, ClusterID: cfg.ClusterID, Log: d.log, Machine: &d.machine,
+		Incarnation: cfg.Incarnation, ElectionTicks: cfg.ElectionTicks, HeartbeatTicks: 1,
+		PreVote: cfg.PreVote, MaxPendingBytes: cfg.MaxPendingBytes, Logger: cfg.Logger,
 	})
 	if err != nil {
 		return nil, err
 	}
-	h.replica, h.committed = r, r.Status().Committed
-	events := replica.Events(groupEvents{c.Events, &c.Groups.hubs})
-	if c.WrapEvents != nil {
-		events = c.WrapEvents(events)
+	d.replica, d.startupCommitIndex = r, r.Status().Committed
+	events := replica.Events(groupEvents{cfg.Events, &cfg.Groups.hubs})
+	if cfg.WrapEvents != nil {
+		events = cfg.WrapEvents(events)
 	}
-	h.applier = r.Applier(events)
-	if c.WrapApplier != nil {
-		h.applier = c.WrapApplier(h.applier)
+	d.applier = r.Applier(events)
+	if cfg.WrapApplier != nil {
+		d.applier = cfg.WrapApplier(d.applier)
 	}
-	h.inbox.wake = make(chan struct{}, 1)
-	h.appends.init()
-	h.applies.init()
-	h.reads.init()
-	h.leader.init()
-	h.current.reached = make(chan struct{})
-	applied, _ := c.Machine.Applied()
-	h.retention.Init(applied, c.LogLimits)
-	h.images.init(c.Machine)
-	h.bigWrites.check = c.CheckRoom
-	h.readPacer = pace.New(readShare, func() uint64 { return h.Status().Applied })
-	h.groups = len(c.Machine.Groups())
-	c.Groups.add(h)
-	return h, nil
+	d.inbox.wake = make(chan struct{}, 1)
+	d.appends.init()
+	d.applies.init()
+	d.scans.init()
+	d.leader.init()
+	d.catchUp.done = make(chan struct{})
+	applied, _ := cfg.Machine.Applied()
+	d.retention.Init(applied, cfg.LogLimits)
+	d.checkpoints.init(cfg.Machine)
+	d.reservations.check = cfg.CheckFreeSpace
+	d.scanPacer = pace.New(scanCPUShare, func() uint64 { return d.Status().Applied })
+	d.groupCount = len(cfg.Machine.Groups())
+	cfg.Groups.add(d)
+	return d, nil
 }
 
 // Start starts the driver's goroutines with the given transport. A joining member has no state yet, so it
 // reaches the other members through peerURLs, which is keyed by member ID.
-func (h *Host) Start(p Peers, contacts map[uint64][]string) {
-	h.begin(p, contacts)
-	for _, run := range []func(){h.runRaft, h.runLog, h.runApply, h.runUpkeep, h.runRead} {
-		h.workers.Add(1)
+func (d *Driver) Start(p Peers, peerURLs map[uint64][]string) {
+	d.attachTransport(p, peerURLs)
+	for _, run := range []func(){d.runRaft, d.runWAL, d.runApply, d.runFlush, d.runScan} {
+		d.workers.Add(1)
 		go func() {
-			defer h.workers.Done()
+			defer d.workers.Done()
 			run()
 		}()
 	}
 }
 
-func (h *Host) begin(p Peers, contacts map[uint64][]string) {
-	h.peers = p
-	h.leaseClock.patience, h.leaseClock.since = h.leasePatience(), h.c.Runtime.Now()
-	h.addContacts(contacts)
-	h.setPeers()
+func (d *Driver) attachTransport(p Peers, peerURLs map[uint64][]string) {
+	d.peers = p
+	d.leaseClock.stallTolerance, d.leaseClock.since = d.leaseStallTolerance(), d.cfg.Runtime.Now()
+	d.addPeerURLs(peerURLs)
+	d.setPeers()
 }
 
 // Done returns a channel that is closed when the driver has stopped or failed. Err returns the cause.
-func (h *Host) Done() <-chan struct{} { return h.ctx.Done() }
+func (d *Driver) Done() <-chan struct{} { return d.ctx.Done() }
 
 // Err returns the failure that stopped the driver. It is nil while the driver runs and after Close.
-func (h *Host) Err() error {
-	if err := context.Cause(h.ctx); !errors.Is(err, replica.ErrStopped) {
+func (d *Driver) Err() error {
+	if err := context.Cause(d.ctx); !errors.Is(err, replica.ErrStopped) {
 		return err
 	}
 	return nil
 }
 
 // Close stops all goroutines and fails all pending requests. The caller is responsible for closing Machine.
-func (h *Host) Close() {
-	h.c.Groups.hubs.close()
-	h.cancel(replica.ErrStopped)
-	h.workers.Wait()
+func (d *Driver) Close() {
+	d.cfg.Groups.hubs.close()
+	d.cancel(replica.ErrStopped)
+	d.workers.Wait()
 	// Wait for a snapshot that is being received. The receive returns on its own now that the raft goroutine
 	// has stopped. An accepted snapshot that was not installed stays on disk until the next startup removes
 	// it.
-	h.receiving.Lock()
-	defer h.receiving.Unlock()
-	h.accepted.Range(func(_, v any) bool {
-		if err := v.(*imported).Engine.Close(); err != nil {
-			h.c.Logger.Warn("failed to close a received snapshot; it will be removed at the next startup", "error", err)
+	d.receiveMu.Lock()
+	defer d.receiveMu.Unlock()
+	d.acceptedSnapshots.Range(func(_, v any) bool {
+		if err := v.(*receivedSnapshot).Engine.Close(); err != nil {
+			d.cfg.Logger.Warn("failed to close a received snapshot; it will be removed at the next startup", "error", err)
 		}
 		return true
 	})
-	h.replica.Proposals.Stop()
-	h.replica.Reads.Stop()
-	h.overdue.stop()
+	d.replica.Proposals.Stop()
+	d.replica.Reads.Stop()
+	d.proposalTimer.stop()
 }
 
 // Fail stops the member because of a fatal error that was detected outside this package.
-func (h *Host) Fail(err error) { h.fail(err) }
+func (d *Driver) Fail(err error) { d.fail(err) }
 
 // fail stops the member because the WAL or the engine failed, or an invariant was violated.
-func (h *Host) fail(err error) {
-	if h.ctx.Err() != nil {
+func (d *Driver) fail(err error) {
+	if d.ctx.Err() != nil {
 		return // already stopping
 	}
-	h.c.Logger.Error("stopping the member after a fatal error", "member", fmt.Sprintf("%x", h.c.ID), "error", err)
-	h.cancel(err)
-	h.replica.Proposals.Stop()
-	h.replica.Reads.Stop()
-	if !h.isFirst() {
-		h.c.Groups.First().fail(err)
+	d.cfg.Logger.Error("stopping the member after a fatal error", "member", fmt.Sprintf("%x", d.cfg.ID), "error", err)
+	d.cancel(err)
+	d.replica.Proposals.Stop()
+	d.replica.Reads.Stop()
+	if !d.isFirst() {
+		d.cfg.Groups.First().fail(err)
 	}
 }

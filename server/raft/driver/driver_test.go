@@ -27,40 +27,40 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // noPeers is the transport of a member that cannot reach any peer.
-type nobody struct{ sent atomic.Int64 }
+type noPeers struct{ sent atomic.Int64 }
 
-func (*nobody) SetPeers(map[uint64][]string) {}
+func (*noPeers) SetPeers(map[uint64][]string) {}
 
-func (n *nobody) Send(m []*raftpb.Message) { n.sent.Add(int64(len(m))) }
+func (n *noPeers) Send(m []*raftpb.Message) { n.sent.Add(int64(len(m))) }
 
-func (*nobody) SendSnapshot(context.Context, *raftpb.Message, func(io.Writer) error) error {
+func (*noPeers) SendSnapshot(context.Context, *raftpb.Message, func(io.Writer) error) error {
 	return replica.ErrStopped
 }
 
-func (*nobody) Call(context.Context, uint64, string, []byte) ([]byte, error) {
+func (*noPeers) Call(context.Context, uint64, string, []byte) ([]byte, error) {
 	return nil, replica.ErrStopped
 }
 
-func (*nobody) Connected(uint64) time.Time { return time.Time{} }
+func (*noPeers) Connected(uint64) time.Time { return time.Time{} }
 
-func (*nobody) Members(context.Context) (map[uint64][]string, error) { return nil, replica.ErrStopped }
+func (*noPeers) Members(context.Context) (map[uint64][]string, error) { return nil, replica.ErrStopped }
 
 // newDriver creates the driver of member 1 on a disk. members lists all members of the cluster. If it is
 // empty, the member is joining and has no state yet.
-func newHost(t *testing.T, d *memdisk.FS, incarnation uint64, members ...uint64) *Host {
+func newDriver(t *testing.T, d *memdisk.FS, incarnation uint64, members ...uint64) *Driver {
 	t.Helper()
-	return newHostWith(t, memory.Opener{FS: d}, d, incarnation, members...)
+	return newDriverWithEngine(t, memory.Opener{FS: d}, d, incarnation, members...)
 }
 
 // newDriverWithEngine is newDriver with a custom engine.
-func newHostWith(t *testing.T, opener engine.Opener, d *memdisk.FS, incarnation uint64, members ...uint64) *Host {
+func newDriverWithEngine(t *testing.T, opener engine.Opener, fs *memdisk.FS, incarnation uint64, members ...uint64) *Driver {
 	t.Helper()
-	l, err := wal.Open(wal.Options{FS: d, Dir: "/log", SegmentSizeBytes: 64 << 10})
+	l, err := wal.Open(wal.Options{FS: fs, Dir: "/log", SegmentSizeBytes: 64 << 10})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = l.Close() }) // a failed WAL returns its error here
-	engines, e, err := replica.OpenEngines(d, "/engine", opener)
+	engines, e, err := replica.OpenEngines(fs, "/engine", opener)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +85,7 @@ func newHostWith(t *testing.T, opener engine.Opener, d *memdisk.FS, incarnation 
 	if err := replica.Recover(l, m); err != nil {
 		t.Fatal(err)
 	}
-	h, err := New(Config{
+	d, err := New(Config{
 		ID: 1, ClusterID: 7, Group: 1, Incarnation: incarnation, Log: l, Engines: engines, Machine: m,
 		Hub: watch.NewHub(m.KV(), watch.Options{}), Logger: slog.New(slog.DiscardHandler),
 		TickInterval: 5 * time.Millisecond, ElectionTicks: 10, SnapshotEntries: 5, CatchUpEntries: 2,
@@ -94,7 +94,7 @@ func newHostWith(t *testing.T, opener engine.Opener, d *memdisk.FS, incarnation 
 	if err != nil {
 		t.Fatal(err)
 	}
-	return h
+	return d
 }
 
 func put(t *testing.T, key string) state.Command { return putValue(t, key, []byte("v")) }
@@ -110,61 +110,61 @@ func putValue(t *testing.T, key string, value []byte) state.Command {
 
 // A driver that is writing, flushing and truncating its log can be closed, and a new driver resumes from its
 // state.
-func TestCloseEndsAll(t *testing.T) {
-	d := memdisk.New(1)
+func TestCloseAndReopen(t *testing.T) {
+	fs := memdisk.New(1)
 	for run := range uint64(3) {
-		h := newHost(t, d, run+1, 1)
-		h.Start(&nobody{}, nil)
+		d := newDriver(t, fs, run+1, 1)
+		d.Start(&noPeers{}, nil)
 		for range 20 {
-			if r, _, err := h.Propose(t.Context(), put(t, "k")); err != nil || r.Err != nil {
+			if r, _, err := d.Propose(t.Context(), put(t, "k")); err != nil || r.Err != nil {
 				t.Fatal(err, r.Err)
 			}
 		}
-		if err := h.ReadBarrier(t.Context()); err != nil {
+		if err := d.ReadBarrier(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if rev := h.Machine().KV().Rev(); rev != int64(run+1)*20+1 {
+		if rev := d.Machine().KV().Rev(); rev != int64(run+1)*20+1 {
 			t.Fatalf("run %d ends at revision %d", run, rev)
 		}
-		h.Close()
-		if err := h.Err(); err != nil {
+		d.Close()
+		if err := d.Err(); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := h.Propose(t.Context(), put(t, "k")); err == nil {
+		if _, _, err := d.Propose(t.Context(), put(t, "k")); err == nil {
 			t.Error("a closed host takes proposals")
 		}
-		if err := h.c.Log.(*wal.Log).Close(); err != nil {
+		if err := d.cfg.Log.(*wal.Log).Close(); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
 // A joining member counts as a learner until it knows its role.
-func TestWithoutStateItIsALearner(t *testing.T) {
+func TestJoiningMemberReportsLearner(t *testing.T) {
 	for _, c := range []struct {
 		members []uint64
 		want    bool
 	}{{nil, true}, {[]uint64{1}, false}, {[]uint64{1, 2}, false}} {
-		h := newHost(t, memdisk.New(1), 1, c.members...)
-		h.Start(&nobody{}, nil)
-		if got := h.Status().Learner; got != c.want {
+		d := newDriver(t, memdisk.New(1), 1, c.members...)
+		d.Start(&noPeers{}, nil)
+		if got := d.Status().Learner; got != c.want {
 			t.Errorf("members %v: learner %v, want %v", c.members, got, c.want)
 		}
-		h.Close()
+		d.Close()
 	}
 }
 
 // Closing the driver fails the requests that are waiting for a leader.
-func TestCloseEndsWaiters(t *testing.T) {
-	p := &nobody{}
-	h := newHost(t, memdisk.New(1), 1, 1, 2, 3)
-	h.Start(p, nil)
+func TestCloseFailsPendingRequests(t *testing.T) {
+	p := &noPeers{}
+	d := newDriver(t, memdisk.New(1), 1, 1, 2, 3)
+	d.Start(p, nil)
 	failed := make(chan error, 2)
 	go func() {
-		_, _, err := h.Propose(t.Context(), put(t, "k"))
+		_, _, err := d.Propose(t.Context(), put(t, "k"))
 		failed <- err
 	}()
-	go func() { failed <- h.ReadBarrier(t.Context()) }()
+	go func() { failed <- d.ReadBarrier(t.Context()) }()
 	for p.sent.Load() == 0 { // until it campaigns
 		select {
 		case <-t.Context().Done():
@@ -172,7 +172,7 @@ func TestCloseEndsWaiters(t *testing.T) {
 		case <-time.After(time.Millisecond):
 		}
 	}
-	h.Close()
+	d.Close()
 	for range 2 {
 		if err := <-failed; err == nil {
 			t.Error("a request succeeds without a quorum")
@@ -181,40 +181,40 @@ func TestCloseEndsWaiters(t *testing.T) {
 }
 
 // replyRecorder is a Receiver that passes replies to the test.
-type hearing chan replica.Reply
+type replyRecorder chan replica.Reply
 
-func (c hearing) Receive(r replica.Reply) { c <- r }
+func (c replyRecorder) Receive(r replica.Reply) { c <- r }
 
 // The receiver of an asynchronous proposal gets exactly one reply.
-func TestProposeThen(t *testing.T) {
-	propose := func(h *Host) (heard hearing, giveUp func(error)) {
+func TestProposeAsync(t *testing.T) {
+	propose := func(d *Driver) (heard replyRecorder, giveUp func(error)) {
 		t.Helper()
-		heard, w := make(hearing, 2), new(replica.Waiter)
-		if err := h.ProposeThen(w, put(t, "k"), heard); err != nil {
+		heard, w := make(replyRecorder, 2), new(replica.Waiter)
+		if err := d.ProposeAsync(w, put(t, "k"), heard); err != nil {
 			t.Fatal(err)
 		}
-		return heard, func(err error) { w.End(replica.Reply{Err: err}) }
+		return heard, func(err error) { w.Cancel(replica.Reply{Err: err}) }
 	}
-	alone := newHost(t, memdisk.New(1), 1, 1)
-	alone.Start(&nobody{}, nil)
+	alone := newDriver(t, memdisk.New(1), 1, 1)
+	alone.Start(&noPeers{}, nil)
 	heard, giveUp := propose(alone)
 	if o := <-heard; o.Err != nil || o.Result.Err != nil || o.Result.Response == nil {
 		t.Errorf("alone: got %+v", o)
 	}
 	giveUp(context.Canceled) // too late to have an effect
 	alone.Close()
-	if err := alone.ProposeThen(new(replica.Waiter), put(t, "k"), nil); !errors.Is(err, replica.ErrStopped) {
+	if err := alone.ProposeAsync(new(replica.Waiter), put(t, "k"), nil); !errors.Is(err, replica.ErrStopped) {
 		t.Errorf("a closed host: %v", err)
 	}
 
-	lost := newHost(t, memdisk.New(1), 1, 1, 2, 3)
-	lost.c.RequestTimeout = 20 * time.Millisecond
-	lost.Start(&nobody{}, nil)
+	lost := newDriver(t, memdisk.New(1), 1, 1, 2, 3)
+	lost.cfg.RequestTimeout = 20 * time.Millisecond
+	lost.Start(&noPeers{}, nil)
 	late, _ := propose(lost)
 	if o := <-late; !errors.Is(o.Err, replica.ErrTimeout) {
 		t.Errorf("without a quorum: got %+v", o)
 	}
-	lost.c.RequestTimeout = time.Hour
+	lost.cfg.RequestTimeout = time.Hour
 	left, giveUp := propose(lost)
 	giveUp(context.Canceled)
 	if o := <-left; !errors.Is(o.Err, context.Canceled) {
@@ -225,7 +225,7 @@ func TestProposeThen(t *testing.T) {
 	if o := <-stopped; !errors.Is(o.Err, replica.ErrStopped) {
 		t.Errorf("closed: got %+v", o)
 	}
-	for _, heard := range []hearing{heard, late, left, stopped} {
+	for _, heard := range []replyRecorder{heard, late, left, stopped} {
 		select {
 		case o := <-heard:
 			t.Errorf("one outcome too many: %+v", o)
@@ -238,39 +238,39 @@ func TestProposeThen(t *testing.T) {
 }
 
 // Each of several proposals fails after the request timeout, and not earlier.
-func TestOverdueProposals(t *testing.T) {
-	lost := newHost(t, memdisk.New(1), 1, 1, 2, 3)
+func TestProposalTimeouts(t *testing.T) {
+	lost := newDriver(t, memdisk.New(1), 1, 1, 2, 3)
 	const timeout = 60 * time.Millisecond
-	lost.c.RequestTimeout = timeout
-	lost.Start(&nobody{}, nil)
+	lost.cfg.RequestTimeout = timeout
+	lost.Start(&noPeers{}, nil)
 	defer lost.Close()
 	var all [3]struct {
 		replica.Waiter
-		heard hearing
+		heard replyRecorder
 	}
 	for i := range all {
-		all[i].heard = make(hearing, 1)
-		if err := lost.ProposeThen(&all[i].Waiter, put(t, "k"), all[i].heard); err != nil {
+		all[i].heard = make(replyRecorder, 1)
+		if err := lost.ProposeAsync(&all[i].Waiter, put(t, "k"), all[i].heard); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(timeout / 3)
 	}
 	for i := range all {
 		r := <-all[i].heard
-		if took := time.Since(all[i].Since); !errors.Is(r.Err, replica.ErrTimeout) || took < timeout {
+		if took := time.Since(all[i].StartedAt); !errors.Is(r.Err, replica.ErrTimeout) || took < timeout {
 			t.Errorf("proposal %d: %v after %v", i, r.Err, took)
 		}
 	}
 }
 
 // A client's cancellation may be lost. Its proposal must not take effect long after its deadline.
-func TestProposalEndsAtItsDeadline(t *testing.T) {
-	lost := newHost(t, memdisk.New(1), 1, 1, 2, 3)
-	lost.c.RequestTimeout = 20 * time.Second
-	lost.Start(&nobody{}, nil)
+func TestProposalFailsAtItsDeadline(t *testing.T) {
+	lost := newDriver(t, memdisk.New(1), 1, 1, 2, 3)
+	lost.cfg.RequestTimeout = 20 * time.Second
+	lost.Start(&noPeers{}, nil)
 	defer lost.Close()
-	w, heard := &replica.Waiter{Deadline: time.Now().Add(time.Millisecond)}, make(hearing, 1)
-	if err := lost.ProposeThen(w, put(t, "k"), heard); err != nil {
+	w, heard := &replica.Waiter{Deadline: time.Now().Add(time.Millisecond)}, make(replyRecorder, 1)
+	if err := lost.ProposeAsync(w, put(t, "k"), heard); err != nil {
 		t.Fatal(err)
 	}
 	if r := <-heard; !errors.Is(r.Err, context.DeadlineExceeded) {
@@ -279,20 +279,20 @@ func TestProposalEndsAtItsDeadline(t *testing.T) {
 }
 
 // A WAL failure stops the driver, and Err returns the cause.
-func TestFailedLogStopsAll(t *testing.T) {
-	d := memdisk.New(1)
-	h := newHost(t, d, 1, 1)
-	h.Start(&nobody{}, nil)
-	if _, _, err := h.Propose(t.Context(), put(t, "k")); err != nil {
+func TestWALFailureStopsDriver(t *testing.T) {
+	fs := memdisk.New(1)
+	d := newDriver(t, fs, 1, 1)
+	d.Start(&noPeers{}, nil)
+	if _, _, err := d.Propose(t.Context(), put(t, "k")); err != nil {
 		t.Fatal(err)
 	}
-	d.FailSync(0)
-	if _, _, err := h.Propose(t.Context(), put(t, "k")); err == nil {
+	fs.FailSync(0)
+	if _, _, err := d.Propose(t.Context(), put(t, "k")); err == nil {
 		t.Error("a put is acknowledged that was not synced")
 	}
-	<-h.Done()
-	if h.Err() == nil {
+	<-d.Done()
+	if d.Err() == nil {
 		t.Error("the host does not say what failed")
 	}
-	h.Close()
+	d.Close()
 }

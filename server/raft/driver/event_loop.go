@@ -21,11 +21,11 @@ import (
 // applyJob is a unit of work for the apply goroutine: either committed entries or a snapshot to install.
 type applyJob struct {
 	entries *replica.Apply
-	install *installation
+	install *snapshotInstall
 }
 
 // snapshotInstall is the WAL goroutine's request to the apply goroutine to install a received snapshot.
-type installation struct {
+type snapshotInstall struct {
 	*replica.Append
 	// done is closed once the snapshot is installed or err is set.
 	done chan struct{}
@@ -34,124 +34,124 @@ type installation struct {
 
 // stepRaft passes the contents of the inbox to Raft and dispatches the resulting work. ticked is set if a
 // heartbeat interval has passed since the last tick.
-func (h *Host) raftTurn(ticked bool) error {
-	paused := h.notePause()
+func (d *Driver) stepRaft(ticked bool) error {
+	paused := d.detectPause()
 	if ticked {
-		if !h.admission.waiting { // a member that is not admitted must not campaign
-			h.replica.Tick()
+		if !d.admission.pending { // a member that is not admitted must not campaign
+			d.replica.Tick()
 		}
-		h.noteHeartbeat()
-		h.noteLeaseTime()
-		h.expireLeases()
-		h.findLeader()
-		h.noteLeaderless()
-		h.tickUpkeep()
-		h.follow()
-		h.spread()
-		if h.isFirst() {
-			h.c.Groups.hubs.noteCatalog()
+		d.checkHeartbeatDelay()
+		d.updateLeaseClock()
+		d.expireLeases()
+		d.discoverLeader()
+		d.checkLeaderless()
+		d.tickRetention()
+		d.syncWithFirstGroup()
+		d.balanceLeaders()
+		if d.isFirst() {
+			d.cfg.Groups.hubs.checkCatalog()
 		}
 	}
-	err := h.takeInbox(paused)
+	err := d.drainInbox(paused)
 	if err == nil {
-		err = h.takeReady()
+		err = d.processReady()
 	}
-	if err = cmp.Or(err, h.replica.Err()); err != nil {
+	if err = cmp.Or(err, d.replica.Err()); err != nil {
 		return err
 	}
-	h.decide(nil)
-	h.noteLeader()
-	h.noteCurrent()
+	d.resolveOfferedSnapshot(nil)
+	d.updateLeader()
+	d.checkCaughtUp()
 	return nil
 }
 
 // initialStep runs before all other steps. It first truncates the entries that are already durable in the
 // engine, because the volume may have no space for another entry.
-func (h *Host) firstTurn() error {
-	durable, _ := h.machine.Load().Applied()
-	if err := h.shortenLog(durable); err != nil {
+func (d *Driver) initialStep() error {
+	durable, _ := d.machine.Load().Applied()
+	if err := d.truncateLog(durable); err != nil {
 		return err
 	}
-	if h.admission.waiting {
+	if d.admission.pending {
 		return nil
 	}
-	return h.startElection()
+	return d.startElection()
 }
 
 // startElection shortens the wait for the first election. The only voter of a group campaigns immediately.
 // With InitialElectionTickAdvance, other members fast-forward Raft's clock to just before the election
 // timeout.
-func (h *Host) startElection() error {
-	signal(h.inbox.wake) // run the next step immediately
-	conf := h.machine.Load().ConfState()
-	if len(conf.Voters) == 1 && conf.Voters[0] == h.c.ID {
-		return h.replica.Campaign()
+func (d *Driver) startElection() error {
+	signal(d.inbox.wake) // run the next step immediately
+	conf := d.machine.Load().ConfState()
+	if len(conf.Voters) == 1 && conf.Voters[0] == d.cfg.ID {
+		return d.replica.Campaign()
 	}
-	if h.c.InitialElectionTickAdvance && len(conf.Voters) > 0 {
-		for range h.c.ElectionTicks - 2 {
-			h.replica.Tick()
+	if d.cfg.InitialElectionTickAdvance && len(conf.Voters) > 0 {
+		for range d.cfg.ElectionTicks - 2 {
+			d.replica.Tick()
 		}
 	}
 	return nil
 }
 
-func (h *Host) noteHeartbeat() {
-	s := h.replica.Status()
-	by, late := h.heartbeats.late(h.c.Runtime.Now(), s.IsLeader() && len(s.Progress) > 1)
+func (d *Driver) checkHeartbeatDelay() {
+	s := d.replica.Status()
+	delay, late := d.heartbeats.check(d.cfg.Runtime.Now(), s.IsLeader() && len(s.Progress) > 1)
 	if late {
-		h.counters.lateHeartbeats.Add(1)
-		h.c.Logger.Warn("leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk",
-			"heartbeat-interval", h.c.TickInterval.String(), "exceeded-duration", by.String())
+		d.counters.lateHeartbeats.Add(1)
+		d.cfg.Logger.Warn("leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk",
+			"heartbeat-interval", d.cfg.TickInterval.String(), "exceeded-duration", delay.String())
 	}
 }
 
 // pauseElectionTimeouts is the number of election timeouts without a raft step that counts as a pause.
-const pausedElections = 3
+const pauseElectionTimeouts = 3
 
 // detectPause reports whether the raft goroutine has not run for a long time, because the process was
 // suspended or a WAL read stalled. The other members will have elected a new leader by then.
-func (h *Host) notePause() bool {
-	now := h.c.Runtime.Now()
-	paused := !h.lastTurn.IsZero() && now.Sub(h.lastTurn) > pausedElections*time.Duration(h.c.ElectionTicks)*h.c.TickInterval
-	h.lastTurn = now
+func (d *Driver) detectPause() bool {
+	now := d.cfg.Runtime.Now()
+	paused := !d.lastStep.IsZero() && now.Sub(d.lastStep) > pauseElectionTimeouts*time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval
+	d.lastStep = now
 	if paused {
-		h.c.Logger.Warn("this member was paused or stalled; dropping earlier requests that no client is waiting for")
-		h.replica.Paused()
+		d.cfg.Logger.Warn("this member was paused or stalled; dropping earlier requests that no client is waiting for")
+		d.replica.Paused()
 	}
 	return paused
 }
 
 // drainInbox passes the contents of the inbox to Raft. After a pause it drops proposals forwarded by other
 // members, whose clients may have timed out long ago and written newer values since.
-func (h *Host) takeInbox(paused bool) error {
-	messages, calls, ended := h.inbox.take()
+func (d *Driver) drainInbox(paused bool) error {
+	messages, calls, exited := d.inbox.take()
 	for _, f := range calls {
-		if err := f(h.replica); err != nil {
+		if err := f(d.replica); err != nil {
 			return err
 		}
 	}
 	for _, m := range messages {
-		if h.admission.ignores(m) {
+		if d.admission.ignores(m) {
 			continue
 		}
-		if !h.isFirst() {
-			h.heard[m.GetFrom()] = h.ticks
+		if !d.isFirst() {
+			d.lastHeardTick[m.GetFrom()] = d.ticks
 		}
 		if paused && m.GetType() == raftpb.MsgProp {
 			continue
 		}
-		if m.GetType() == raftpb.MsgApp && len(m.GetEntries()) > 0 && h.hasFullBacklog() {
+		if m.GetType() == raftpb.MsgApp && len(m.GetEntries()) > 0 && d.applyBacklogFull() {
 			continue
 		}
-		if err := h.replica.Step(m); err != nil {
-			h.c.Logger.Debug("raft ignored a message", "from", fmt.Sprintf("%x", m.GetFrom()), "type", m.GetType().String(), "error", err)
+		if err := d.replica.Step(m); err != nil {
+			d.cfg.Logger.Debug("raft ignored a message", "from", fmt.Sprintf("%x", m.GetFrom()), "type", m.GetType().String(), "error", err)
 		}
 	}
-	if h.admission.waiting {
+	if d.admission.pending {
 		return nil
 	}
-	for _, peer := range ended {
-		if err := h.replica.ProcessEnded(peer); err != nil {
+	for _, peer := range exited {
+		if err := d.replica.ProcessExited(peer); err != nil {
 			return err
 		}
 	}
@@ -160,69 +160,69 @@ func (h *Host) takeInbox(paused bool) error {
 
 // processReady dispatches the work that Raft has ready. It returns after an inline append, so that ticks and
 // messages are not delayed.
-func (h *Host) takeReady() error {
+func (d *Driver) processReady() error {
 	for {
-		w, ok := h.replica.Ready()
+		w, ok := d.replica.Ready()
 		if !ok {
 			return nil
 		}
-		h.dispatch(w)
+		d.dispatch(w)
 		if w.Append == nil {
 			continue
 		}
-		if h.replica.CanAppendInline(w.Append) {
-			if done, err := h.appendInline(w.Append); done {
-				signal(h.inbox.wake)
+		if d.replica.CanAppendInline(w.Append) {
+			if done, err := d.appendInline(w.Append); done {
+				signal(d.inbox.wake)
 				return err
 			}
 		}
-		h.appends.put(w.Append)
+		d.appends.put(w.Append)
 	}
 }
 
 // appendInline performs an append on the raft goroutine, unless it would have to wait for another group's
 // append. Waiting on a stalled disk would stop this group's heartbeats.
-func (h *Host) appendInline(a *replica.Append) (done bool, err error) {
+func (d *Driver) appendInline(a *replica.Append) (done bool, err error) {
 	if !a.Empty() {
-		if done, err = h.c.Log.TryAppend([]wal.Write{a.Write}); !done {
+		if done, err = d.cfg.Log.TryAppend([]wal.Write{a.Write}); !done {
 			return false, nil
 		}
 		if err != nil {
 			return true, appendError(err)
 		}
 	}
-	return true, h.appended(h.replica, []*replica.Append{a})
+	return true, d.completeAppends(d.replica, []*replica.Append{a})
 }
 
 func appendError(err error) error { return fmt.Errorf("append to the WAL: %w", err) }
 
 // dispatch dispatches all work except the append.
-func (h *Host) dispatch(w replica.Work) {
+func (d *Driver) dispatch(w replica.Work) {
 	if w.Append != nil && w.Append.Snapshot != nil {
-		h.decide(w.Append)
+		d.resolveOfferedSnapshot(w.Append)
 	}
 	if w.Apply != nil {
-		h.applies.put(applyJob{entries: w.Apply})
+		d.applies.put(applyJob{entries: w.Apply})
 	}
-	h.send(w.Messages)
+	d.send(w.Messages)
 }
 
 // send passes messages to the transport. Each snapshot is sent by its own goroutine.
-func (h *Host) send(messages []*raftpb.Message) {
+func (d *Driver) send(messages []*raftpb.Message) {
 	rest := messages[:0:0]
 	for _, m := range messages {
 		if m.GetType() == raftpb.MsgSnap {
-			h.startSnapshot(m)
+			d.startSnapshot(m)
 		} else {
 			rest = append(rest, m)
 		}
 	}
-	h.peers.Send(rest)
+	d.peers.Send(rest)
 }
 
 // stepWAL makes all queued appends durable with one write and one fsync.
-func (h *Host) logTurn() error {
-	appends := h.appends.take()
+func (d *Driver) stepWAL() error {
+	appends := d.appends.take()
 	begin := 0
 	for i, a := range appends {
 		if a.Snapshot == nil {
@@ -231,40 +231,40 @@ func (h *Host) logTurn() error {
 		// Write the earlier appends first, because an apply that is queued before the installation may be
 		// waiting for them. Install the snapshot before resetting the log, because a log that starts after
 		// the applied index cannot be recovered.
-		if err := h.write(appends[begin:i]); err != nil {
+		if err := d.writeAppends(appends[begin:i]); err != nil {
 			return err
 		}
-		if err := h.beginLog(a); err != nil {
+		if err := d.persistInitialTerm(a); err != nil {
 			return err
 		}
-		if err := h.install(a); err != nil {
+		if err := d.requestInstall(a); err != nil {
 			return err
 		}
 		begin = i
 	}
-	if err := h.write(appends[begin:]); err != nil {
+	if err := d.writeAppends(appends[begin:]); err != nil {
 		return err
 	}
 	if len(appends) > 0 {
-		h.inbox.do(func(r *replica.Replica) error { return h.appended(r, appends) })
+		d.inbox.schedule(func(r *replica.Replica) error { return d.completeAppends(r, appends) })
 	}
 	return nil
 }
 
 // completeAppends notifies Raft that appends are durable, and sends the messages that were waiting for them.
-func (h *Host) appended(r *replica.Replica, appends []*replica.Append) error {
+func (d *Driver) completeAppends(r *replica.Replica, appends []*replica.Append) error {
 	for _, a := range appends {
 		messages, err := r.AppendDone(a)
 		if err != nil {
 			return err
 		}
-		h.send(messages)
+		d.send(messages)
 	}
 	return nil
 }
 
 // writeAppends makes appends durable. Only the WAL goroutine calls it.
-func (h *Host) write(appends []*replica.Append) error {
+func (d *Driver) writeAppends(appends []*replica.Append) error {
 	writes := make([]wal.Write, 0, len(appends))
 	for _, a := range appends {
 		if !a.Empty() {
@@ -272,21 +272,21 @@ func (h *Host) write(appends []*replica.Append) error {
 		}
 	}
 	if len(writes) > 0 {
-		if err := h.c.Log.Append(writes); err != nil {
+		if err := d.cfg.Log.Append(writes); err != nil {
 			return appendError(err)
 		}
 	}
 	for _, a := range appends {
-		a.Durable()
+		a.MarkDurable()
 	}
 	return nil
 }
 
 // requestInstall has the apply goroutine install a received snapshot, and waits for the result.
-func (h *Host) install(a *replica.Append) error {
-	i := &installation{Append: a, done: make(chan struct{})}
-	h.applies.put(applyJob{install: i})
-	if err := h.wait(i.done); err != nil {
+func (d *Driver) requestInstall(a *replica.Append) error {
+	i := &snapshotInstall{Append: a, done: make(chan struct{})}
+	d.applies.put(applyJob{install: i})
+	if err := d.wait(i.done); err != nil {
 		return err
 	}
 	return i.err
@@ -294,73 +294,73 @@ func (h *Host) install(a *replica.Append) error {
 
 // stepApply applies the queued entries, and then performs one step of a pending compaction or large range
 // delete. more reports whether further steps remain.
-func (h *Host) applyTurn() (more bool, err error) {
-	for _, job := range h.applies.take() {
-		if err := h.apply(job); err != nil {
+func (d *Driver) stepApply() (more bool, err error) {
+	for _, job := range d.applies.take() {
+		if err := d.apply(job); err != nil {
 			return false, err
 		}
 	}
-	begin, m := time.Now(), h.machine.Load()
-	before := m.Swept()
-	if more, err = m.Step(h.c.CompactRows, h.reads.put); err != nil {
+	begin, m := time.Now(), d.machine.Load()
+	before := m.SweepStats()
+	if more, err = m.Step(d.cfg.CompactionBatchRows, d.scans.put); err != nil {
 		return false, err
 	}
-	h.sweeps.step(begin, more, before, m.Swept())
+	d.compactions.step(begin, more, before, m.SweepStats())
 	return more, nil
 }
 
-func (h *Host) apply(job applyJob) error {
+func (d *Driver) apply(job applyJob) error {
 	if i := job.install; i != nil {
-		i.err = h.installSnapshot(i.Append)
+		i.err = d.installSnapshot(i.Append)
 		close(i.done)
 		return i.err
 	}
 	if durable := job.entries.WaitFor(); durable != nil {
-		if err := h.wait(durable); err != nil {
+		if err := d.wait(durable); err != nil {
 			return err
 		}
 	}
 	begin := time.Now()
-	done, err := h.applier.Apply(job.entries)
+	done, err := d.applier.Apply(job.entries)
 	took := time.Since(begin)
-	if h.c.WarnApplyAfter > 0 && took > h.c.WarnApplyAfter {
-		h.counters.slowApplies.Add(1)
-		h.c.Logger.Warn("apply request took too long", "took", took, "expected-duration", h.c.WarnApplyAfter,
+	if d.cfg.SlowApplyThreshold > 0 && took > d.cfg.SlowApplyThreshold {
+		d.counters.slowApplies.Add(1)
+		d.cfg.Logger.Warn("apply request took too long", "took", took, "expected-duration", d.cfg.SlowApplyThreshold,
 			"last-index", done.Index)
 	}
 	if err != nil {
 		return err
 	}
-	h.c.Observer.Applied(took)
-	h.inbox.do(func(r *replica.Replica) error {
+	d.cfg.Observer.Applied(took)
+	d.inbox.schedule(func(r *replica.Replica) error {
 		return r.ApplyDone(job.entries, done)
 	})
 	if len(done.Changes) > 0 || done.MembersUpdated {
-		h.membersChanged(done.Changes)
+		d.membersChanged(done.Changes)
 	}
-	h.groupsChanged()
-	h.load.add(h.retention.RecordApplied(done.Index, job.entries.Entries, h.c.SnapshotEntries), h.c.Runtime.Now())
-	if flushed := h.retention.WaitForFlush(); flushed != nil {
-		return h.wait(flushed)
+	d.notifyNewGroups()
+	d.writeLoad.add(d.retention.RecordApplied(done.Index, job.entries.Entries, d.cfg.SnapshotEntries), d.cfg.Runtime.Now())
+	if flushed := d.retention.WaitForFlush(); flushed != nil {
+		return d.wait(flushed)
 	}
 	return nil
 }
 
-func (h *Host) membersChanged(changes []state.MemberChange) {
-	h.setPeers()
+func (d *Driver) membersChanged(changes []state.MemberChange) {
+	d.setPeers()
 	for _, c := range changes {
-		h.c.Logger.Info("member change applied", "change", c.Kind.String(), "member", fmt.Sprintf("%x", c.Member.ID))
+		d.cfg.Logger.Info("member change applied", "change", c.Kind.String(), "member", fmt.Sprintf("%x", c.Member.ID))
 	}
 }
 
 // stepScan advances each queued scan by one batch, pausing after each to limit its CPU usage.
-func (h *Host) readTurn() error {
-	for _, r := range h.reads.take() {
-		if h.ctx.Err() != nil {
+func (d *Driver) stepScan() error {
+	for _, r := range d.scans.take() {
+		if d.ctx.Err() != nil {
 			return replica.ErrStopped
 		}
-		began := h.c.Runtime.Now()
-		done, err := r.Step(h.c.CompactRows)
+		start := d.cfg.Runtime.Now()
+		done, err := r.Step(d.cfg.CompactionBatchRows)
 		if errors.Is(err, engine.ErrClosed) {
 			continue // a snapshot has replaced the state machine
 		}
@@ -368,10 +368,10 @@ func (h *Host) readTurn() error {
 			return fmt.Errorf("scan rows for a compaction: %w", err)
 		}
 		if !done {
-			h.reads.put(r)
+			d.scans.put(r)
 		}
-		if d := h.readPacer.After(h.c.Runtime.Now().Sub(began)); d > 0 {
-			if err := h.pause(h.ctx, d); err != nil {
+		if delay := d.scanPacer.After(d.cfg.Runtime.Now().Sub(start)); delay > 0 {
+			if err := d.sleep(d.ctx, delay); err != nil {
 				return err
 			}
 		}
@@ -382,12 +382,12 @@ func (h *Host) readTurn() error {
 // stepFlush flushes the engine and truncates the Raft log if a flush is due. While entries are retained for
 // snapshot transfers, every step also tries to truncate the log, but only after the WAL has reclaimed the
 // space of the previous truncation.
-func (h *Host) upkeepTurn() error {
-	if h.flushIsDue() {
-		return h.flush()
+func (d *Driver) stepFlush() error {
+	if d.isFlushDue() {
+		return d.flush()
 	}
-	if h.retention.RetainsForTransfers() && !h.log.Compacting() {
-		return h.shortenLog(h.retention.FlushedIndex())
+	if d.retention.RetainsForTransfers() && !d.log.Compacting() {
+		return d.truncateLog(d.retention.FlushedIndex())
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ type levelRequest struct {
 	Prepare state.Level `json:"prepare,omitempty"`
 }
 
-type levelAnswer struct {
+type levelResponse struct {
 	Level   state.Level `json:"level"`
 	Version string      `json:"version"`
 	// Initial is Config.InitialLevel; older versions omit it.
@@ -34,59 +34,59 @@ type levelAnswer struct {
 }
 
 // Level returns the cluster's feature level.
-func (h *Host) Level() state.Level { return h.machine.Load().Level() }
+func (d *Driver) Level() state.Level { return d.machine.Load().Level() }
 
 // MemberLevels asks every member for the highest feature level that it supports.
-func (h *Host) MemberLevels(ctx context.Context) []state.MemberLevel {
-	return h.askLevels(ctx, levelRequest{})
+func (d *Driver) MemberLevels(ctx context.Context) []state.MemberLevel {
+	return d.queryLevels(ctx, levelRequest{})
 }
 
-func (h *Host) askLevels(ctx context.Context, r levelRequest) []state.MemberLevel {
+func (d *Driver) queryLevels(ctx context.Context, r levelRequest) []state.MemberLevel {
 	ctx, cancel := context.WithTimeout(ctx, levelTimeout)
 	defer cancel()
-	members := h.machine.Load().Members()
+	members := d.machine.Load().Members()
 	out := make([]state.MemberLevel, len(members))
-	var asked sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, m := range members {
-		asked.Go(func() {
-			a, err := h.askLevel(ctx, m.ID, r)
+		wg.Go(func() {
+			a, err := d.queryLevel(ctx, m.ID, r)
 			out[i] = state.MemberLevel{Member: m, Version: a.Version, Level: a.Level, Initial: a.Initial, Err: err}
 		})
 	}
-	asked.Wait()
+	wg.Wait()
 	return out
 }
 
-func (h *Host) askLevel(ctx context.Context, id uint64, r levelRequest) (levelAnswer, error) {
+func (d *Driver) queryLevel(ctx context.Context, id uint64, r levelRequest) (levelResponse, error) {
 	body, err := json.Marshal(r)
 	if err != nil {
-		return levelAnswer{}, err
+		return levelResponse{}, err
 	}
-	var a levelAnswer
-	if id == h.c.ID {
-		a = h.answerLevel(body)
+	var a levelResponse
+	if id == d.cfg.ID {
+		a = d.serveLevel(body)
 	} else {
-		b, err := h.peers.Call(ctx, id, callLevel, body)
+		b, err := d.peers.Call(ctx, id, callLevel, body)
 		if err == nil {
 			err = json.Unmarshal(b, &a)
 		}
 		if err != nil {
-			return levelAnswer{}, err
+			return levelResponse{}, err
 		}
 	}
 	if a.Level == 0 {
-		return levelAnswer{Level: state.FirstLevel}, nil // the member is too old to know the request
+		return levelResponse{Level: state.FirstLevel}, nil // the member is too old to know the request
 	}
 	if a.Error != "" {
-		return levelAnswer{}, errors.New(a.Error)
+		return levelResponse{}, errors.New(a.Error)
 	}
 	return a, nil
 }
 
 // serveLevel serves callLevel. It prepares for the feature level before it responds, because the cluster may
 // switch to that level at any time afterwards.
-func (h *Host) answerLevel(body []byte) levelAnswer {
-	a := levelAnswer{Level: state.NewestLevel, Version: h.c.Version, Initial: h.c.InitialLevel}
+func (d *Driver) serveLevel(body []byte) levelResponse {
+	a := levelResponse{Level: state.NewestLevel, Version: d.cfg.Version, Initial: d.cfg.InitialLevel}
 	var r levelRequest
 	err := json.Unmarshal(body, &r)
 	switch {
@@ -94,7 +94,7 @@ func (h *Host) answerLevel(body []byte) levelAnswer {
 	case r.Prepare > state.NewestLevel: // after preparing, this version could not start on its own data
 		err = fmt.Errorf("feature level %d is not supported by this member, whose highest level is %d", r.Prepare, state.NewestLevel)
 	case r.Prepare > 0:
-		err = h.c.PrepareLevel(r.Prepare)
+		err = d.cfg.PrepareLevel(r.Prepare)
 	}
 	if err != nil {
 		a.Error = err.Error()
@@ -104,15 +104,15 @@ func (h *Host) answerLevel(body []byte) levelAnswer {
 
 // FinishUpgrade raises the cluster to the highest feature level that this version supports, and returns it.
 // All members must confirm that they support the level, and prepare for it.
-func (h *Host) FinishUpgrade(ctx context.Context) (state.Level, error) {
-	return h.raiseLevel(ctx, func([]state.MemberLevel) state.Level { return state.NewestLevel })
+func (d *Driver) FinishUpgrade(ctx context.Context) (state.Level, error) {
+	return d.raiseLevel(ctx, func([]state.MemberLevel) state.Level { return state.NewestLevel })
 }
 
 // RaiseToInitialLevel raises the cluster to the lowest Config.InitialLevel of its members, and returns the
 // resulting feature level. It fails unless all members respond. The levels that they support now are ignored,
 // because a member that has since been upgraded must be able to roll back.
-func (h *Host) RaiseToInitialLevel(ctx context.Context) (state.Level, error) {
-	return h.raiseLevel(ctx, func(members []state.MemberLevel) state.Level {
+func (d *Driver) RaiseToInitialLevel(ctx context.Context) (state.Level, error) {
+	return d.raiseLevel(ctx, func(members []state.MemberLevel) state.Level {
 		lowest := state.NewestLevel
 		for _, m := range members {
 			lowest = min(lowest, m.Initial)
@@ -123,41 +123,41 @@ func (h *Host) RaiseToInitialLevel(ctx context.Context) (state.Level, error) {
 
 // raiseLevel raises the cluster to the feature level that choose derives from the members' responses, unless
 // it is already there, and returns the resulting level.
-func (h *Host) raiseLevel(ctx context.Context, choose func([]state.MemberLevel) state.Level) (state.Level, error) {
+func (d *Driver) raiseLevel(ctx context.Context, choose func([]state.MemberLevel) state.Level) (state.Level, error) {
 	for {
-		if err := h.ReadBarrier(ctx); err != nil {
+		if err := d.ReadBarrier(ctx); err != nil {
 			return 0, err
 		}
-		if used := h.Level(); used >= state.NewestLevel {
-			return used, nil
+		if current := d.Level(); current >= state.NewestLevel {
+			return current, nil
 		}
 		// No member prepares until all have confirmed support, because a member that has prepared cannot be
 		// downgraded.
-		levels := h.MemberLevels(ctx)
+		levels := d.MemberLevels(ctx)
 		to := choose(levels)
-		if err := notUpgraded(levels, to); err != nil {
+		if err := checkLevelSupport(levels, to); err != nil {
 			return 0, err
 		}
-		if used := h.Level(); used >= to {
-			return used, nil
+		if current := d.Level(); current >= to {
+			return current, nil
 		}
-		if err := notUpgraded(h.askLevels(ctx, levelRequest{Prepare: to}), to); err != nil {
+		if err := checkLevelSupport(d.queryLevels(ctx, levelRequest{Prepare: to}), to); err != nil {
 			return 0, err
 		}
 		var ids []uint64
 		for _, l := range levels {
 			ids = append(ids, l.Member.ID)
 		}
-		switch err := h.do(ctx, state.RaiseLevel(to, ids)); {
+		switch err := d.execute(ctx, state.RaiseLevel(to, ids)); {
 		case err == nil:
-			return h.Level(), nil
+			return d.Level(), nil
 		case !errors.Is(err, state.ErrMembersChanged):
 			return 0, err
 		}
 	}
 }
 
-func notUpgraded(levels []state.MemberLevel, wanted state.Level) error {
+func checkLevelSupport(levels []state.MemberLevel, wanted state.Level) error {
 	var missing []string
 	for _, l := range levels {
 		name := fmt.Sprintf("%x", l.Member.ID)

@@ -14,12 +14,12 @@ import (
 )
 
 // unresponsiveLeader is a transport on which member 2 accepts requests but never responds.
-type silentLeader struct {
-	nobody
+type unresponsiveLeader struct {
+	noPeers
 	asked chan uint64
 }
 
-func (s *silentLeader) Call(ctx context.Context, to uint64, _ string, _ []byte) ([]byte, error) {
+func (s *unresponsiveLeader) Call(ctx context.Context, to uint64, _ string, _ []byte) ([]byte, error) {
 	s.asked <- to
 	if to == 2 {
 		<-ctx.Done()
@@ -30,16 +30,16 @@ func (s *silentLeader) Call(ctx context.Context, to uint64, _ string, _ []byte) 
 
 // A lease renewal to which the old leader does not respond is retried on the new leader.
 func TestRenewalGoesToTheNextLeader(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1, 2, 3)
-	s := &silentLeader{asked: make(chan uint64, 100)}
-	h.Start(s, nil)
-	defer h.Close()
+	d := newDriver(t, memdisk.New(1), 1, 1, 2, 3)
+	s := &unresponsiveLeader{asked: make(chan uint64, 100)}
+	d.Start(s, nil)
+	defer d.Close()
 	lead := func(id, term uint64) {
-		h.Receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &id, To: proto.Uint64(1), Term: &term})
+		d.Receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &id, To: proto.Uint64(1), Term: &term})
 	}
 	renewed := make(chan int64, 1)
 	go func() {
-		ttl, err := h.RenewLease(t.Context(), 7)
+		ttl, err := d.RenewLease(t.Context(), 7)
 		if err != nil {
 			t.Error(err)
 		}
@@ -68,11 +68,11 @@ func TestRenewalGoesToTheNextLeader(t *testing.T) {
 // A membership change that a leader applied but could not confirm succeeds, although the next leader rejects
 // the retry.
 func TestRepeatedMemberChange(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1)
-	h.Start(&nobody{}, nil)
-	defer h.Close()
+	d := newDriver(t, memdisk.New(1), 1, 1)
+	d.Start(&noPeers{}, nil)
+	defer d.Close()
 	learner := state.Member{ID: 2, PeerURLs: []string{"http://h:2"}}
-	if _, err := h.ChangeMembers(t.Context(), state.MemberChange{Kind: state.AddLearner, Member: learner}); err != nil {
+	if _, err := d.ChangeMembers(t.Context(), state.MemberChange{Kind: state.AddLearner, Member: learner}); err != nil {
 		t.Fatal(err)
 	}
 	other := state.Member{ID: 2, PeerURLs: []string{"http://h:3"}}
@@ -88,7 +88,7 @@ func TestRepeatedMemberChange(t *testing.T) {
 		{state.MemberChange{Kind: state.Promote, Member: learner}, true, state.ErrNotLearner, 0},
 		{state.MemberChange{Kind: state.Remove, Member: learner}, true, state.ErrMemberNotFound, 0},
 	} {
-		members, err := h.refusedChange(t.Context(), c.change, callAnswer{Repeated: c.repeated}, c.refusal)
+		members, err := d.resolveRejectedChange(t.Context(), c.change, callResponse{Retried: c.repeated}, c.refusal)
 		if len(members) != c.members || (err == nil) != (c.members > 0) || err != nil && !errors.Is(err, c.refusal) {
 			t.Errorf("%s %v, repeated: %t: %v, %v", c.change.Kind, c.change.Member, c.repeated, members, err)
 		}
@@ -118,7 +118,7 @@ func TestWireErrorTextsAreStable(t *testing.T) {
 		"replica: unhealthy cluster",
 		"the keyspace is moving",
 	} {
-		if err := (callAnswer{Error: text}).err(); errors.Is(err, errForwarded) {
+		if err := (callResponse{Error: text}).err(); errors.Is(err, errRejectedByPeer) {
 			t.Errorf("the error %q from a peer is no longer recognized", text)
 		}
 	}

@@ -12,20 +12,20 @@ import (
 )
 
 // disconnectedPeers is a transport that has no connection for the first proposals.
-type unconnected struct {
-	nobody
-	host      *Host
+type disconnectedPeers struct {
+	noPeers
+	host      *Driver
 	refusals  int
 	proposals chan *raftpb.Message
 }
 
-func (u *unconnected) Send(messages []*raftpb.Message) {
+func (u *disconnectedPeers) Send(messages []*raftpb.Message) {
 	for _, m := range messages {
 		switch {
 		case m.GetType() != raftpb.MsgProp:
 		case u.refusals > 0:
 			u.refusals--
-			u.host.Unsent(m)
+			u.host.ProposalNotSent(m)
 		default:
 			u.proposals <- m
 		}
@@ -34,13 +34,13 @@ func (u *unconnected) Send(messages []*raftpb.Message) {
 
 // A follower's proposal is forwarded once the leader becomes reachable.
 func TestForwardedProposalsWaitForAConnection(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1, 2)
-	u := &unconnected{host: h, refusals: 3, proposals: make(chan *raftpb.Message, 10)}
-	h.Start(u, nil)
-	defer h.Close()
-	go func() { _, _, _ = h.Propose(t.Context(), put(t, "k")) }() // returns when the driver stops
+	d := newDriver(t, memdisk.New(1), 1, 1, 2)
+	u := &disconnectedPeers{host: d, refusals: 3, proposals: make(chan *raftpb.Message, 10)}
+	d.Start(u, nil)
+	defer d.Close()
+	go func() { _, _, _ = d.Propose(t.Context(), put(t, "k")) }() // returns when the driver stops
 	lead := func() {
-		h.Receive(&raftpb.Message{
+		d.Receive(&raftpb.Message{
 			Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(2), Commit: proto.Uint64(0),
 		})
 	}

@@ -26,7 +26,7 @@ import (
 //	a deletion was prepared, but not made   unfreeze the keyspace
 //	a new leader aborts an unfinished move  unfreeze the source
 //	a move is complete                      delete the source after a delay
-type following struct {
+type groupSync struct {
 	// waiter waits for the change in flight, and is nil if there is none. ticks counts the ticks since it was
 	// proposed.
 	waiter *replica.Waiter
@@ -34,76 +34,76 @@ type following struct {
 	// synced holds the versions of both catalogs at the last check that found nothing to do. It is not
 	// updated while the leader's copy of the first group is behind the group's PlacementFence, because the
 	// leader may still have to create a keyspace once it has caught up.
-	settled catalogs
+	synced catalogVersions
 	// reads are pending linearizable reads in the other groups. Once they succeed, this member's view of
 	// those groups is more recent than the command that marked member readsForMember as leaving.
-	reads   []<-chan error
-	readFor uint64
+	reads          []<-chan error
+	readsForMember uint64
 	// movedAt records when the leader noticed that a keyspace had moved away. The source is kept for a while,
 	// so that all members learn of the move before its rows are removed.
-	moved map[state.KeyspaceID]time.Time
+	movedAt map[state.KeyspaceID]time.Time
 	// transferAttempts counts this member's attempts to transfer leadership, and nextTransferTick is the tick
 	// of the next attempt.
-	passes   int
-	nextPass uint64
+	transferAttempts int
+	nextTransferTick uint64
 }
 
 // movedKeyspaceRetention is how long the source group keeps a keyspace after a move.
-const movedTime = 10 * time.Second
+const movedKeyspaceRetention = 10 * time.Second
 
 // catalogVersions identifies a version of the first group's keyspace catalog and of one group's local
 // catalog.
-type catalogs struct {
-	home, own               *state.Machine
-	homeChanges, ownChanges uint64
+type catalogVersions struct {
+	first, local               *state.Machine
+	firstChanges, localChanges uint64
 }
 
 // syncWithFirstGroup proposes the next change that this group needs, if this member is its leader. It is
 // called on every tick.
-func (h *Host) follow() {
-	f := &h.following
-	if !h.replica.Status().IsLeader() {
-		f.settled, f.moved = catalogs{}, nil
+func (d *Driver) syncWithFirstGroup() {
+	f := &d.groupSync
+	if !d.replica.Status().IsLeader() {
+		f.synced, f.movedAt = catalogVersions{}, nil
 		return
 	}
 	if f.waiter != nil {
 		select {
 		case <-f.waiter.Done():
 		default:
-			if f.ticks++; f.ticks < 2*h.c.ElectionTicks {
+			if f.ticks++; f.ticks < 2*d.cfg.ElectionTicks {
 				return
 			}
-			h.replica.Proposals.Forget(f.waiter)
+			d.replica.Proposals.Abandon(f.waiter)
 		}
 		f.waiter, f.ticks = nil, 0
 	}
 	var err error
-	if h.isFirst() {
-		err = h.removeLeaving()
+	if d.isFirst() {
+		err = d.removeLeaving()
 	} else {
-		err = h.followMembers()
+		err = d.syncMembers()
 	}
 	if err == nil && f.waiter == nil {
-		err = h.followCatalog()
+		err = d.syncKeyspaces()
 	}
 	if err != nil {
-		h.c.Logger.Debug("failed to sync the group with the first group; will retry", "group", h.c.Group, "error", err)
+		d.cfg.Logger.Debug("failed to sync the group with the first group; will retry", "group", d.cfg.Group, "error", err)
 	}
 }
 
 // removeLeaving removes a leaving member from the first group once all other groups have removed it.
-func (h *Host) removeLeaving() error {
-	leaving := h.machine.Load().Leaving()
-	if slices.Contains(leaving, h.c.ID) {
-		h.passOn() // another leader has to remove this member
+func (d *Driver) removeLeaving() error {
+	leaving := d.machine.Load().Leaving()
+	if slices.Contains(leaving, d.cfg.ID) {
+		d.yieldLeadership() // another leader has to remove this member
 		return nil
 	}
 	if len(leaving) == 0 {
 		return nil
 	}
-	gone, err := h.goneFromOthers(leaving[0])
+	gone, err := d.isRemovedFromOtherGroups(leaving[0])
 	if err == nil && gone {
-		h.following.waiter, err = h.replica.Proposals.AddChange(membership.Removal(leaving[0]))
+		d.groupSync.waiter, err = d.replica.Proposals.AddChange(membership.Removal(leaving[0]))
 	}
 	return err
 }
@@ -111,12 +111,12 @@ func (h *Host) removeLeaving() error {
 // isRemovedFromOtherGroups reports whether all groups except the first have removed a member. This member may
 // not have opened those groups yet or may lag behind in them, so it first performs a linearizable read in
 // each.
-func (h *Host) goneFromOthers(id uint64) (bool, error) {
-	f, others := &h.following, h.c.Groups.others()
-	if len(others) < len(h.machine.Load().Groups()) {
+func (d *Driver) isRemovedFromOtherGroups(id uint64) (bool, error) {
+	f, others := &d.groupSync, d.cfg.Groups.others()
+	if len(others) < len(d.machine.Load().Groups()) {
 		return false, nil
 	}
-	if f.readFor != id {
+	if f.readsForMember != id {
 		f.reads = f.reads[:0]
 		for _, o := range others {
 			read, err := o.replica.Reads.Add()
@@ -126,13 +126,13 @@ func (h *Host) goneFromOthers(id uint64) (bool, error) {
 			f.reads = append(f.reads, read)
 			signal(o.inbox.wake)
 		}
-		f.readFor = id
+		f.readsForMember = id
 	}
 	for len(f.reads) > 0 {
 		select {
 		case err := <-f.reads[0]:
 			if err != nil {
-				f.readFor = 0 // retry on the next tick
+				f.readsForMember = 0 // retry on the next tick
 				return false, err
 			}
 			f.reads = f.reads[1:]
@@ -140,134 +140,136 @@ func (h *Host) goneFromOthers(id uint64) (bool, error) {
 			return false, nil
 		}
 	}
-	f.readFor = 0
-	return !slices.ContainsFunc(others, func(o *Host) bool { return membership.Contains(o.machine.Load().ConfState(), id) }), nil
+	f.readsForMember = 0
+	return !slices.ContainsFunc(others, func(o *Driver) bool { return membership.Contains(o.machine.Load().ConfState(), id) }), nil
 }
 
 // yieldLeadership transfers leadership to a connected voter that is not leaving. If the transfer fails, for
 // example because that voter's disk is stalled, the next attempt picks another voter. The group accepts
 // writes between attempts.
-func (h *Host) passOn() {
-	f := &h.following
-	if h.ticks < f.nextPass {
+func (d *Driver) yieldLeadership() {
+	f := &d.groupSync
+	if d.ticks < f.nextTransferTick {
 		return
 	}
-	staying := h.successors()
-	if len(staying) == 0 {
+	candidates := d.transferCandidates()
+	if len(candidates) == 0 {
 		return
 	}
-	h.replica.TransferLeader(staying[f.passes%len(staying)])
-	f.passes++
-	f.nextPass = h.ticks + 2*uint64(h.c.ElectionTicks)
+	d.replica.TransferLeader(candidates[f.transferAttempts%len(candidates)])
+	f.transferAttempts++
+	f.nextTransferTick = d.ticks + 2*uint64(d.cfg.ElectionTicks)
 }
 
 // syncMembers proposes the next membership change that brings this group closer to the membership of the
 // first group.
-func (h *Host) followMembers() (err error) {
-	home, own, s := h.home(), h.machine.Load(), h.replica.Status()
+func (d *Driver) syncMembers() (err error) {
+	catalog, local, s := d.firstGroupState(), d.machine.Load(), d.replica.Status()
 	n := membership.Syncer{
-		Desired: home.Members(), Current: own.ConfState(),
+		Desired: catalog.Members(), Current: local.ConfState(),
 		IsLeaving: func(id uint64) bool {
-			return slices.Contains(home.Leaving(), id) || home.Removed(id) || own.Removed(id)
+			return slices.Contains(catalog.Leaving(), id) || catalog.Removed(id) || local.Removed(id)
 		},
 		IsCaughtUp: func(id uint64) bool { return membership.CheckLearnerReady(s, id) == nil },
-		IsAlive:    func(id uint64) bool { return h.ticks-h.heard[id] < silentElections*uint64(h.c.ElectionTicks) },
+		IsAlive: func(id uint64) bool {
+			return d.ticks-d.lastHeardTick[id] < unresponsiveElectionTimeouts*uint64(d.cfg.ElectionTicks)
+		},
 	}
-	c, any := n.NextChange()
+	c, found := n.NextChange()
 	switch {
-	case !any:
-	case c.Kind == state.Remove && c.Member.ID == h.c.ID:
-		h.passOn()
+	case !found:
+	case c.Kind == state.Remove && c.Member.ID == d.cfg.ID:
+		d.yieldLeadership()
 	default:
-		h.following.waiter, err = h.replica.Proposals.AddChange(c)
+		d.groupSync.waiter, err = d.replica.Proposals.AddChange(c)
 	}
 	return err
 }
 
 // A leaving voter is not removed until the learner that may replace it has caught up, unless that learner has
 // sent no message for unresponsiveElectionTimeouts election timeouts.
-const silentElections = 30
+const unresponsiveElectionTimeouts = 30
 
 // syncKeyspaces compares the group's keyspaces with the first group's catalog, and proposes the next missing
 // change.
-func (h *Host) followCatalog() (err error) {
-	home, own := h.home(), h.machine.Load()
-	seen, _ := home.Applied()
-	now := catalogs{home, own, home.CatalogChanges(), own.CatalogChanges()}
-	if h.following.settled == now {
+func (d *Driver) syncKeyspaces() (err error) {
+	catalog, local := d.firstGroupState(), d.machine.Load()
+	catalogIndex, _ := catalog.Applied()
+	versions := catalogVersions{catalog, local, catalog.CatalogChanges(), local.CatalogChanges()}
+	if d.groupSync.synced == versions {
 		return nil
 	}
-	c, any := h.nextMoveStep(home, own)
-	if !any && !h.isFirst() {
-		c, any = nextPlacement(home, own)
+	c, found := d.nextCleanupCommand(catalog, local)
+	if !found && !d.isFirst() {
+		c, found = nextPlacementCommand(catalog, local)
 	}
-	if any {
-		h.following.waiter, err = h.replica.Proposals.Add(c)
-	} else if seen >= own.DisplacedAt() && !slices.ContainsFunc(own.Keyspaces(), func(k *state.Keyspace) bool { return k.Info().From != 0 || k.Info().Frozen != 0 }) {
-		h.following.settled = now
+	if found {
+		d.groupSync.waiter, err = d.replica.Proposals.Add(c)
+	} else if catalogIndex >= local.PlacementFence() && !slices.ContainsFunc(local.Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Replaces != 0 || k.Info().FrozenFor != 0 }) {
+		d.groupSync.synced = versions
 	}
 	return err
 }
 
 // nextCleanupCommand returns the next command that cleans up after a keyspace move, or after a deletion that
 // was prepared but not committed.
-func (h *Host) nextMoveStep(home, own *state.Machine) (c state.Command, any bool) {
-	waits := map[state.KeyspaceID]time.Time{}
-	for _, k := range own.Keyspaces() {
+func (d *Driver) nextCleanupCommand(catalog, local *state.Machine) (c state.Command, found bool) {
+	pending := map[state.KeyspaceID]time.Time{}
+	for _, k := range local.Keyspaces() {
 		i := k.Info()
-		gone := i.From == i.ID                                 // it has moved out of the first group
-		spared := i.Frozen == i.ID && home.FindID(i.ID) != nil // its deletion was prepared, but not committed
+		movedAway := i.Replaces == i.ID                                       // it has moved out of the first group
+		deletionAborted := i.FrozenFor == i.ID && catalog.FindID(i.ID) != nil // its deletion was prepared, but not committed
 		switch {
-		case gone || spared || i.Frozen != 0 && home.Deleted(i.ID):
-			seen, known := h.following.moved[i.ID]
+		case movedAway || deletionAborted || i.FrozenFor != 0 && catalog.Deleted(i.ID):
+			seen, known := d.groupSync.movedAt[i.ID]
 			if !known {
-				seen = h.c.Runtime.Now()
+				seen = d.cfg.Runtime.Now()
 			}
-			if h.c.Runtime.Now().Sub(seen) < movedTime {
-				waits[i.ID] = seen
+			if d.cfg.Runtime.Now().Sub(seen) < movedKeyspaceRetention {
+				pending[i.ID] = seen
 				continue
 			}
-			if gone {
-				return state.AbandonKeyspace(i.ID), true
+			if movedAway {
+				return state.AbortImport(i.ID), true
 			}
-			if spared {
+			if deletionAborted {
 				return state.FreezeKeyspace(i.ID, i.ID, false), true
 			}
-			return state.DisplaceKeyspace(home.CatalogAt(), i.ID), true
-		case h.isFirst() && i.From != 0 && !h.c.Groups.moves.isActive(i.From) && !home.ReplacesByRestore(k):
-			return state.AbandonKeyspace(i.ID), true // the member that ran the move has stopped
-		case i.Frozen != 0 && (home.Deleted(i.Frozen) || i.Frozen != i.ID && home.FindRetired(i.Frozen) != nil):
+			return state.RemovePlacement(catalog.CatalogIndex(), i.ID), true
+		case d.isFirst() && i.Replaces != 0 && !d.cfg.Groups.moves.isActive(i.Replaces) && !catalog.IsRestoreTarget(k):
+			return state.AbortImport(i.ID), true // the member that ran the move has stopped
+		case i.FrozenFor != 0 && (catalog.Deleted(i.FrozenFor) || i.FrozenFor != i.ID && catalog.FindSoftDeleted(i.FrozenFor) != nil):
 			// The target is deleted, or soft-deleted after forcing a new cluster (see
 			// state.Machine.ReconcileGroups). A keyspace that is being deleted has its own ID in Frozen, and stays
 			// frozen.
-			return state.FreezeKeyspace(i.ID, i.Frozen, false), true
+			return state.FreezeKeyspace(i.ID, i.FrozenFor, false), true
 		}
 	}
-	h.following.moved = waits
+	d.groupSync.movedAt = pending
 	return c, false
 }
 
-func nextPlacement(home, own *state.Machine) (c state.Command, any bool) {
-	seen, _ := home.Applied() // read first, so that the catalog is at least this recent
-	for _, k := range home.Keyspaces() {
-		at := max(seen, k.BackAt())
-		if i := k.Info(); i.Group == own.Group() && own.FindID(i.ID) == nil && at >= own.DisplacedAt() {
+func nextPlacementCommand(catalog, local *state.Machine) (c state.Command, found bool) {
+	catalogIndex, _ := catalog.Applied() // read first, so that the catalog is at least this recent
+	for _, k := range catalog.Keyspaces() {
+		at := max(catalogIndex, k.UndeleteIndex())
+		if i := k.Info(); i.Group == local.Group() && local.FindID(i.ID) == nil && at >= local.PlacementFence() {
 			return state.PlaceKeyspace(at, i), true
 		}
 	}
-	for _, k := range own.Keyspaces() {
-		if home.Deleted(k.ID()) && k.Info().Frozen == 0 {
-			return state.DisplaceKeyspace(home.CatalogAt(), k.ID()), true
+	for _, k := range local.Keyspaces() {
+		if catalog.Deleted(k.ID()) && k.Info().FrozenFor == 0 {
+			return state.RemovePlacement(catalog.CatalogIndex(), k.ID()), true
 		}
-		if retired := home.FindRetired(k.ID()); retired != nil {
-			if at := max(seen, retired.RetiredAt()); at >= own.DisplacedAt() {
-				return state.ShelveKeyspace(at, retired.Info()), true
+		if retired := catalog.FindSoftDeleted(k.ID()); retired != nil {
+			if at := max(catalogIndex, retired.SoftDeleteIndex()); at >= local.PlacementFence() {
+				return state.SoftDeletePlacement(at, retired.Info()), true
 			}
 		}
 	}
-	for _, k := range own.Retired() {
-		if home.Deleted(k.ID()) {
-			return state.DisplaceKeyspace(home.CatalogAt(), k.ID()), true
+	for _, k := range local.SoftDeleted() {
+		if catalog.Deleted(k.ID()) {
+			return state.RemovePlacement(catalog.CatalogIndex(), k.ID()), true
 		}
 	}
 	return c, false

@@ -22,58 +22,58 @@ import (
 // then removed permanently. A leader can therefore safely act on an old decision.
 type Groups struct {
 	// open creates and starts the driver of a group that this member does not have yet.
-	open func(state.GroupInfo) (*Host, error)
+	open func(state.GroupInfo) (*Driver, error)
 	// all is sorted by group ID, and is copied on write when a driver is added.
-	all     atomic.Pointer[[]*Host]
-	opening sync.Mutex
-	hubs    hubs
-	inUse   inUse
-	moves   moves
-	imports imports
+	all     atomic.Pointer[[]*Driver]
+	addMu   sync.Mutex
+	hubs    watchHubs
+	handles keyspaceHandles
+	moves   moveTracker
+	imports importTracker
 	// deletions is used by PurgeSoftDeleted.
-	sightings sightings
+	deletions deletionObserver
 }
 
 // NewGroups returns an empty Groups. The first driver that New adds to it must be that of the first group.
-func NewGroups(open func(state.GroupInfo) (*Host, error)) *Groups {
-	g := &Groups{open: open, inUse: inUse{all: map[state.KeyspaceID]*Keyspace{}}}
-	g.all.Store(&[]*Host{})
-	g.hubs = hubs{groups: g, all: map[state.KeyspaceID]*keyspaceHub{}, origins: map[state.KeyspaceID]*keyspaceHub{}}
-	noted := make(chan struct{})
-	g.hubs.noted.Store(&noted)
+func NewGroups(open func(state.GroupInfo) (*Driver, error)) *Groups {
+	g := &Groups{open: open, handles: keyspaceHandles{byOrigin: map[state.KeyspaceID]*Keyspace{}}}
+	g.all.Store(&[]*Driver{})
+	g.hubs = watchHubs{groups: g, byID: map[state.KeyspaceID]*keyspaceHub{}, byOrigin: map[state.KeyspaceID]*keyspaceHub{}}
+	changed := make(chan struct{})
+	g.hubs.catalogChanged.Store(&changed)
 	return g
 }
 
 // KeyspacesChanged returns a channel that is closed soon after keyspaces or their settings change.
-func (g *Groups) KeyspacesChanged() <-chan struct{} { return *g.hubs.noted.Load() }
+func (g *Groups) KeyspacesChanged() <-chan struct{} { return *g.hubs.catalogChanged.Load() }
 
 // All returns the drivers, sorted by group ID.
-func (g *Groups) All() []*Host { return *g.all.Load() }
+func (g *Groups) All() []*Driver { return *g.all.Load() }
 
 // First returns the driver of the first group.
-func (g *Groups) First() *Host { return (*g.all.Load())[0] }
+func (g *Groups) First() *Driver { return (*g.all.Load())[0] }
 
 // others returns the drivers of all groups except the first.
-func (g *Groups) others() []*Host { return (*g.all.Load())[1:] }
+func (g *Groups) others() []*Driver { return (*g.all.Load())[1:] }
 
 // Get returns the driver of a group, or nil if this member has not opened the group yet.
-func (g *Groups) Get(id state.GroupID) *Host {
-	for _, h := range g.All() {
-		if h.c.Group == id {
-			return h
+func (g *Groups) Get(id state.GroupID) *Driver {
+	for _, d := range g.All() {
+		if d.cfg.Group == id {
+			return d
 		}
 	}
 	return nil
 }
 
-func (g *Groups) add(h *Host) {
-	g.opening.Lock()
-	defer g.opening.Unlock()
+func (g *Groups) add(d *Driver) {
+	g.addMu.Lock()
+	defer g.addMu.Unlock()
 	if len(g.All()) == 0 {
-		g.hubs.first = h.c.Hub
+		g.hubs.defaultHub = d.cfg.Hub
 	}
-	all := append(slices.Clone(g.All()), h)
-	slices.SortFunc(all, func(a, b *Host) int { return cmp.Compare(a.c.Group, b.c.Group) })
+	all := append(slices.Clone(g.All()), d)
+	slices.SortFunc(all, func(a, b *Driver) int { return cmp.Compare(a.cfg.Group, b.cfg.Group) })
 	g.all.Store(&all)
 }
 
@@ -92,10 +92,10 @@ func (g *Groups) OpenMissing() error {
 }
 
 // keyspaceCounts returns the number of keyspaces in each group, excluding the default keyspace.
-func (g *Groups) keyspacesIn() map[state.GroupID]int {
+func (g *Groups) keyspaceCounts() map[state.GroupID]int {
 	count := map[state.GroupID]int{}
 	for _, k := range g.Machine().Keyspaces() {
-		if k.Info().From == 0 { // skip the target and the leftover source of a move
+		if k.Info().Replaces == 0 { // skip the target and the leftover source of a move
 			count[max(k.Info().Group, state.FirstGroup)]++
 		}
 	}
@@ -104,12 +104,12 @@ func (g *Groups) keyspacesIn() map[state.GroupID]int {
 
 // GroupStatus returns the status of every group.
 func (g *Groups) GroupStatus() (all []replica.GroupStatus) {
-	count := g.keyspacesIn()
-	for _, h := range g.All() {
-		id := h.c.Group
-		index, term := h.LogEnd()
+	count := g.keyspaceCounts()
+	for _, d := range g.All() {
+		id := d.cfg.Group
+		index, term := d.LastLogPosition()
 		all = append(all, replica.GroupStatus{
-			Group: id, Status: h.Status(), Leaderless: h.leaderless.Load(), Keyspaces: count[id], SizeBytes: h.machine.Load().Size().UsedBytes,
+			Group: id, Status: d.Status(), Leaderless: d.leaderless.Load(), Keyspaces: count[id], SizeBytes: d.machine.Load().Size().UsedBytes,
 			LogIndex: index, LogTerm: term,
 		})
 	}
@@ -117,7 +117,7 @@ func (g *Groups) GroupStatus() (all []replica.GroupStatus) {
 }
 
 // AddGroup adds a Raft group to the cluster, and returns once the group has a leader.
-func (g *Groups) AddGroup(ctx context.Context, by auth.Identity) (replica.GroupStatus, error) {
+func (g *Groups) AddGroup(ctx context.Context, caller auth.Identity) (replica.GroupStatus, error) {
 	first := g.First()
 	for {
 		next := state.FirstGroup + 1
@@ -125,8 +125,8 @@ func (g *Groups) AddGroup(ctx context.Context, by auth.Identity) (replica.GroupS
 			next = all[len(all)-1].ID + 1
 		}
 		c := state.AddGroup(next)
-		c.By = by
-		err := first.do(ctx, c)
+		c.Caller = caller
+		err := first.execute(ctx, c)
 		if errors.Is(err, state.ErrGroupExists) {
 			continue // a concurrent request has taken this ID
 		}
@@ -144,7 +144,7 @@ func (g *Groups) awaitLeader(ctx context.Context, id state.GroupID) (replica.Gro
 				return s, nil
 			}
 		}
-		if err := g.First().pause(ctx, g.First().c.TickInterval); err != nil {
+		if err := g.First().sleep(ctx, g.First().cfg.TickInterval); err != nil {
 			return replica.GroupStatus{}, err
 		}
 	}
@@ -152,70 +152,70 @@ func (g *Groups) awaitLeader(ctx context.Context, id state.GroupID) (replica.Gro
 
 // Unreachable notifies all groups that messages to a peer may have been lost.
 func (g *Groups) Unreachable(id uint64) {
-	for _, h := range g.All() {
-		h.Unreachable(id)
+	for _, d := range g.All() {
+		d.Unreachable(id)
 	}
 }
 
 // Disconnected handles the loss of the connection to a peer. Messages in flight may be lost.
 func (g *Groups) Disconnected(id uint64) {
-	for _, h := range g.All() {
-		h.Disconnected(id)
+	for _, d := range g.All() {
+		d.Disconnected(id)
 	}
 }
 
 // MessageInProgress notifies all groups that part of a large message from a peer has arrived. It is ignored
 // if the peer is unreachable, because the data may then come from a proxy that has outlived the peer.
-func (g *Groups) Arriving(id uint64) {
-	for _, h := range g.All() {
-		h.inbox.do(func(r *replica.Replica) error {
-			if h.peers.Connected(id).IsZero() {
+func (g *Groups) MessageInProgress(id uint64) {
+	for _, d := range g.All() {
+		d.inbox.schedule(func(r *replica.Replica) error {
+			if d.peers.Connected(id).IsZero() {
 				return nil
 			}
-			return r.Arriving(id)
+			return r.MessageInProgress(id)
 		})
 	}
 }
 
 // ProcessExited handles the exit of a peer's process.
-func (g *Groups) ProcessEnded(id uint64) {
-	for _, h := range g.All() {
-		h.ProcessEnded(id)
+func (g *Groups) ProcessExited(id uint64) {
+	for _, d := range g.All() {
+		d.ProcessExited(id)
 	}
 }
 
 // isFirst reports whether this driver runs the first group.
-func (h *Host) isFirst() bool { return h.c.Groups.First() == h }
+func (d *Driver) isFirst() bool { return d.cfg.Groups.First() == d }
 
 // firstGroupState returns the state machine of the first group.
-func (h *Host) home() *state.Machine { return h.c.Groups.First().machine.Load() }
+func (d *Driver) firstGroupState() *state.Machine { return d.cfg.Groups.First().machine.Load() }
 
 // notifyNewGroups calls Config.OnGroupAdded if the number of groups has changed. It runs on the apply
 // goroutine.
-func (h *Host) groupsChanged() {
-	if n := len(h.machine.Load().Groups()); n != h.groups && h.c.OnGroups != nil {
-		h.groups = n
-		h.c.OnGroups()
+func (d *Driver) notifyNewGroups() {
+	if n := len(d.machine.Load().Groups()); n != d.groupCount && d.cfg.OnGroupAdded != nil {
+		d.groupCount = n
+		d.cfg.OnGroupAdded()
 	}
 }
 
 // checkLeaderless is called on every tick. It logs once when the group has had no leader for longer than an
 // election normally takes, and once when the group has a leader again.
-func (h *Host) noteLeaderless() {
-	if h.replica.Status().Leader != 0 {
-		h.ticksWithoutLeader = 0
-		if h.leaderless.Swap(false) {
-			h.c.Logger.Info("the group has a leader again", "group", h.c.Group)
+func (d *Driver) checkLeaderless() {
+	if d.replica.Status().Leader != 0 {
+		d.ticksWithoutLeader = 0
+		if d.leaderless.Swap(false) {
+			d.cfg.Logger.Info("the group has a leader again", "group", d.cfg.Group)
 		}
 		return
 	}
-	h.ticksWithoutLeader++
-	if h.ticksWithoutLeader == leaderlessElections*h.c.ElectionTicks {
-		h.leaderless.Store(true)
-		h.c.Logger.Warn("the group has no leader because too many of its members are unreachable", "group", h.c.Group)
+	d.ticksWithoutLeader++
+	if d.ticksWithoutLeader == leaderlessElectionTimeouts*d.cfg.ElectionTicks {
+		d.leaderless.Store(true)
+		d.cfg.Logger.Warn("the group has no leader because too many of its members are unreachable", "group", d.cfg.Group)
 	}
 }
 
 // leaderlessElectionTimeouts is the number of election timeouts after which a group without a leader is
 // reported.
-const leaderlessElections = 3
+const leaderlessElectionTimeouts = 3

@@ -17,10 +17,10 @@ import (
 const callHash = "hash"
 
 // hashCPUShare is the fraction of one CPU that hashing may use while entries are being applied.
-const hashShare = 0.4
+const hashCPUShare = 0.4
 
 // callKeyspaceHash is callHash for a keyspace other than the default one. Its body is a hashRequest.
-const callHashIn = "keyspace/hash"
+const callKeyspaceHash = "keyspace/hash"
 
 type hashRequest struct {
 	Keyspace state.KeyspaceID `json:"keyspace"`
@@ -33,7 +33,7 @@ type KeysHash struct {
 	// Revision is the member's current revision. Hash covers the revisions up to HashRevision that survive
 	// the compaction at CompactRevision.
 	Revision        int64  `json:"revision"`
-	Hashed          int64  `json:"hashed"`
+	HashRevision    int64  `json:"hashed"`
 	CompactRevision int64  `json:"compact_revision"`
 	Hash            uint32 `json:"hash"`
 }
@@ -44,36 +44,36 @@ type PeerHash struct {
 	KeysHash
 	Err error
 	// Unresponsive is set if the peer responds to no request at all, as opposed to being slow at hashing.
-	Silent bool
+	Unresponsive bool
 }
 
 // KeysHash hashes this member's default keyspace up to rev, or up to the current revision if rev is 0. Only
 // one hash is computed at a time, and it blocks neither reads nor writes.
-func (h *Host) KeysHash(ctx context.Context, rev int64) (KeysHash, error) {
-	return h.keysHash(ctx, h.Keyspace(), rev)
+func (d *Driver) KeysHash(ctx context.Context, rev int64) (KeysHash, error) {
+	return d.keysHash(ctx, d.Keyspace(), rev)
 }
 
 // KeysHash is Driver.KeysHash for this keyspace.
 func (k *Keyspace) KeysHash(ctx context.Context, rev int64) (KeysHash, error) {
-	at := k.currentSite()
-	return at.keysHash(ctx, at.state(), rev)
+	loc := k.currentLocation()
+	return loc.keysHash(ctx, loc.state(), rev)
 }
 
-func (h *Host) keysHash(ctx context.Context, k *state.Keyspace, rev int64) (KeysHash, error) {
+func (d *Driver) keysHash(ctx context.Context, k *state.Keyspace, rev int64) (KeysHash, error) {
 	select {
-	case h.hashing <- struct{}{}:
-		defer func() { <-h.hashing }()
+	case d.hashSem <- struct{}{}:
+		defer func() { <-d.hashSem }()
 	case <-ctx.Done():
 		return KeysHash{}, ctx.Err()
 	}
-	pacer := pace.New(hashShare, func() uint64 { return h.Status().Applied })
+	pacer := pace.New(hashCPUShare, func() uint64 { return d.Status().Applied })
 	var hash uint32
 	var compact, current int64
 	err := k.RetryWhileDeleting(ctx, func() (err error) {
 		hash, compact, current, err = k.KV().HashKVInSteps(rev, func() error { return pacer.Pause(ctx) })
 		return err
 	})
-	if k.Gone() { // its rows may have been removed during the scan, which would also explain an error
+	if k.IsDeleted() { // its rows may have been removed during the scan, which would also explain an error
 		return KeysHash{}, state.ErrKeyspaceNotFound
 	}
 	if err != nil {
@@ -82,65 +82,65 @@ func (h *Host) keysHash(ctx context.Context, k *state.Keyspace, rev int64) (Keys
 	if rev == 0 {
 		rev = current
 	}
-	return KeysHash{Revision: current, Hashed: rev, CompactRevision: compact, Hash: hash}, nil
+	return KeysHash{Revision: current, HashRevision: rev, CompactRevision: compact, Hash: hash}, nil
 }
 
 // PeerHashes concurrently requests the hash from all other members that have ever started. Members listed in
 // unresponsive are skipped, and get the error from that map. The caller passes the first group's transport,
 // because a member also compares hashes before Start.
-func (h *Host) PeerHashes(ctx context.Context, p Peers, rev int64, silent map[uint64]error) []PeerHash {
-	return h.peerHashes(ctx, p, hashRequest{Revision: rev}, silent)
+func (d *Driver) PeerHashes(ctx context.Context, p Peers, rev int64, unresponsive map[uint64]error) []PeerHash {
+	return d.peerHashes(ctx, p, hashRequest{Revision: rev}, unresponsive)
 }
 
 // PeerHashes is Driver.PeerHashes for this keyspace.
-func (k *Keyspace) PeerHashes(ctx context.Context, p Peers, rev int64, silent map[uint64]error) []PeerHash {
-	at := k.currentSite()
-	return at.peerHashes(ctx, p, hashRequest{at.id, rev}, silent)
+func (k *Keyspace) PeerHashes(ctx context.Context, p Peers, rev int64, unresponsive map[uint64]error) []PeerHash {
+	loc := k.currentLocation()
+	return loc.peerHashes(ctx, p, hashRequest{loc.id, rev}, unresponsive)
 }
 
-func (h *Host) peerHashes(ctx context.Context, p Peers, r hashRequest, silent map[uint64]error) []PeerHash {
-	if !h.isFirst() {
-		p = h.peers
+func (d *Driver) peerHashes(ctx context.Context, p Peers, r hashRequest, unresponsive map[uint64]error) []PeerHash {
+	if !d.isFirst() {
+		p = d.peers
 	}
-	members := slices.DeleteFunc(h.machine.Load().Members(), func(m state.Member) bool {
-		return m.ID == h.c.ID || m.Name == ""
+	members := slices.DeleteFunc(d.machine.Load().Members(), func(m state.Member) bool {
+		return m.ID == d.cfg.ID || m.Name == ""
 	})
-	answers := make([]PeerHash, len(members))
+	hashes := make([]PeerHash, len(members))
 	var calls sync.WaitGroup
 	for i, m := range members {
-		answers[i].ID, answers[i].Err = m.ID, silent[m.ID]
-		if answers[i].Err != nil {
+		hashes[i].ID, hashes[i].Err = m.ID, unresponsive[m.ID]
+		if hashes[i].Err != nil {
 			continue
 		}
 		calls.Add(1)
 		go func() {
 			defer calls.Done()
-			answers[i].KeysHash, answers[i].Err = h.peerHash(ctx, p, m.ID, r)
-			answers[i].Silent = errors.Is(answers[i].Err, errSilent)
+			hashes[i].KeysHash, hashes[i].Err = d.peerHash(ctx, p, m.ID, r)
+			hashes[i].Unresponsive = errors.Is(hashes[i].Err, errUnresponsive)
 		}()
 	}
 	calls.Wait()
-	return answers
+	return hashes
 }
 
 // errUnresponsive means that a peer has stopped responding to any request.
-var errSilent = errors.New("the peer does not respond")
+var errUnresponsive = errors.New("the peer does not respond")
 
 // maxFailedPings is the number of consecutive failed pings after which a peer counts as unresponsive.
-const maxUnanswered = 3
+const maxFailedPings = 3
 
 // withLivenessCheck returns a context for a long-running request to a peer. The context is canceled when the
 // peer stops responding to pings.
-func (h *Host) whileAnswering(ctx context.Context, p Peers, id uint64) (context.Context, context.CancelFunc) {
+func (d *Driver) withLivenessCheck(ctx context.Context, p Peers, id uint64) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
-		for h.pause(ctx, h.c.RequestTimeout) == nil {
+		for d.sleep(ctx, d.cfg.RequestTimeout) == nil {
 			tries := 0
-			for tries < maxUnanswered && !h.answers(ctx, p, id) {
+			for tries < maxFailedPings && !d.ping(ctx, p, id) {
 				tries++
 			}
-			if tries == maxUnanswered {
-				cancel(errSilent)
+			if tries == maxFailedPings {
+				cancel(errUnresponsive)
 			}
 		}
 	}()
@@ -148,17 +148,17 @@ func (h *Host) whileAnswering(ctx context.Context, p Peers, id uint64) (context.
 }
 
 // ping reports whether a peer responds to a cheap request within an election timeout.
-func (h *Host) answers(ctx context.Context, p Peers, id uint64) bool {
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(h.c.ElectionTicks)*h.c.TickInterval)
+func (d *Driver) ping(ctx context.Context, p Peers, id uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval)
 	defer cancel()
 	_, err := p.Call(ctx, id, callLevel, []byte("{}"))
 	return err == nil
 }
 
-func (h *Host) peerHash(ctx context.Context, p Peers, id uint64, r hashRequest) (KeysHash, error) {
-	ctx, cancel := h.whileAnswering(ctx, p, id)
+func (d *Driver) peerHash(ctx context.Context, p Peers, id uint64, r hashRequest) (KeysHash, error) {
+	ctx, cancel := d.withLivenessCheck(ctx, p, id)
 	defer cancel()
-	kind, request := callHashIn, any(r)
+	kind, request := callKeyspaceHash, any(r)
 	if r.Keyspace == state.DefaultKeyspace {
 		kind, request = callHash, r.Revision
 	}
@@ -166,15 +166,15 @@ func (h *Host) peerHash(ctx context.Context, p Peers, id uint64, r hashRequest) 
 	if err != nil {
 		return KeysHash{}, err
 	}
-	answer, err := p.Call(ctx, id, kind, body)
-	if cause := context.Cause(ctx); errors.Is(cause, errSilent) {
+	response, err := p.Call(ctx, id, kind, body)
+	if cause := context.Cause(ctx); errors.Is(cause, errUnresponsive) {
 		return KeysHash{}, cause
 	}
 	if err != nil {
 		return KeysHash{}, err
 	}
-	var a callAnswer
-	if err := json.Unmarshal(answer, &a); err != nil {
+	var a callResponse
+	if err := json.Unmarshal(response, &a); err != nil {
 		return KeysHash{}, fmt.Errorf("decode the peer's response: %w", err)
 	}
 	if a.Hash == nil && a.Error == "" {
@@ -186,22 +186,22 @@ func (h *Host) peerHash(ctx context.Context, p Peers, id uint64, r hashRequest) 
 	return *a.Hash, nil
 }
 
-func (h *Host) answerHash(ctx context.Context, kind string, body []byte) callAnswer {
+func (d *Driver) serveHash(ctx context.Context, kind string, body []byte) callResponse {
 	var r hashRequest
 	into := any(&r)
 	if kind == callHash {
 		into = &r.Revision
 	}
 	if err := json.Unmarshal(body, into); err != nil {
-		return callAnswer{Error: err.Error()}
+		return callResponse{Error: err.Error()}
 	}
-	k := h.machine.Load().FindID(r.Keyspace)
+	k := d.machine.Load().FindID(r.Keyspace)
 	if k == nil || !k.Ready() {
-		return callAnswer{Error: state.ErrKeyspaceNotFound.Error()}
+		return callResponse{Error: state.ErrKeyspaceNotFound.Error()}
 	}
-	hash, err := h.keysHash(ctx, k, r.Revision)
+	hash, err := d.keysHash(ctx, k, r.Revision)
 	if err != nil {
-		return callAnswer{Error: err.Error()}
+		return callResponse{Error: err.Error()}
 	}
-	return callAnswer{Hash: &hash}
+	return callResponse{Hash: &hash}
 }

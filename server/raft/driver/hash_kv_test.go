@@ -13,45 +13,45 @@ import (
 )
 
 // Hashing many keys stops when the context is canceled, so that it does not delay a shutdown.
-func TestHashEndsWithItsContext(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1)
-	defer h.Close()
+func TestHashStopsOnCancel(t *testing.T) {
+	d := newDriver(t, memdisk.New(1), 1, 1)
+	defer d.Close()
 	var puts []state.Command
 	for i := range 5000 {
 		puts = append(puts, put(t, strconv.Itoa(i)))
 	}
-	if _, err := h.Machine().Apply([]state.Entry{{Index: 2, Term: 1, Commands: puts}}); err != nil {
+	if _, err := d.Machine().Apply([]state.Entry{{Index: 2, Term: 1, Commands: puts}}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := h.KeysHash(t.Context(), 0); err != nil {
+	if _, err := d.KeysHash(t.Context(), 0); err != nil {
 		t.Error(err)
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := h.KeysHash(ended, 0); !errors.Is(err, context.Canceled) {
+	if _, err := d.KeysHash(ended, 0); !errors.Is(err, context.Canceled) {
 		t.Errorf("a hash ends with %v", err)
 	}
-	h.hashing <- struct{}{}
-	if _, err := h.KeysHash(ended, 0); !errors.Is(err, context.Canceled) {
+	d.hashSem <- struct{}{}
+	if _, err := d.KeysHash(ended, 0); !errors.Is(err, context.Canceled) {
 		t.Errorf("a hash that waits for another one ends with %v", err)
 	}
 }
 
 // slowHashPeers is a transport to members that are slow at hashing, and respond to other requests unless they
 // are unresponsive.
-type slowHash struct {
-	nobody
-	takes  time.Duration
-	silent bool
+type slowHashPeers struct {
+	noPeers
+	takes        time.Duration
+	unresponsive bool
 }
 
-func (s *slowHash) Call(ctx context.Context, _ uint64, kind string, _ []byte) ([]byte, error) {
-	if kind != callHash && !s.silent {
+func (s *slowHashPeers) Call(ctx context.Context, _ uint64, kind string, _ []byte) ([]byte, error) {
+	if kind != callHash && !s.unresponsive {
 		return []byte("{}"), nil
 	}
 	select {
 	case <-time.After(s.takes):
-		return json.Marshal(callAnswer{Hash: &KeysHash{Hash: 7}})
+		return json.Marshal(callResponse{Hash: &KeysHash{Hash: 7}})
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -59,13 +59,13 @@ func (s *slowHash) Call(ctx context.Context, _ uint64, kind string, _ []byte) ([
 
 // A peer's hash may take longer than the request timeout.
 func TestHashOfManyKeys(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1)
-	defer h.Close()
-	h.c.RequestTimeout = 20 * time.Millisecond
-	if a, err := h.peerHash(t.Context(), &slowHash{takes: 10 * h.c.RequestTimeout}, 2, hashRequest{}); err != nil || a.Hash != 7 {
+	d := newDriver(t, memdisk.New(1), 1, 1)
+	defer d.Close()
+	d.cfg.RequestTimeout = 20 * time.Millisecond
+	if a, err := d.peerHash(t.Context(), &slowHashPeers{takes: 10 * d.cfg.RequestTimeout}, 2, hashRequest{}); err != nil || a.Hash != 7 {
 		t.Errorf("%+v, %v", a, err)
 	}
-	if _, err := h.peerHash(t.Context(), &slowHash{takes: time.Hour, silent: true}, 2, hashRequest{}); !errors.Is(err, errSilent) {
+	if _, err := d.peerHash(t.Context(), &slowHashPeers{takes: time.Hour, unresponsive: true}, 2, hashRequest{}); !errors.Is(err, errUnresponsive) {
 		t.Errorf("the hash of a peer that answers nothing: %v", err)
 	}
 }

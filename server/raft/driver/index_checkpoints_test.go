@@ -14,18 +14,18 @@ import (
 )
 
 // A running member writes index checkpoints that are consistent with its rows.
-func TestImagesOfARunningMember(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1)
-	h.c.MinImageKeys = 1
-	h.Start(&nobody{}, nil)
+func TestCheckpointsOfRunningMember(t *testing.T) {
+	d := newDriver(t, memdisk.New(1), 1, 1)
+	d.cfg.MinCheckpointKeys = 1
+	d.Start(&noPeers{}, nil)
 	for i := 0; ; i++ {
-		if _, _, err := h.Propose(t.Context(), put(t, fmt.Sprint(i%40))); err != nil {
+		if _, _, err := d.Propose(t.Context(), put(t, fmt.Sprint(i%40))); err != nil {
 			t.Fatal(err)
 		}
 		if i%40 != 0 {
 			continue
 		}
-		image, err := h.c.Engines.OpenImage()
+		image, err := d.cfg.Engines.OpenCheckpoint()
 		if err != nil || i > 100_000 {
 			t.Fatalf("no image after %d puts: %v", i, err)
 		}
@@ -33,8 +33,8 @@ func TestImagesOfARunningMember(t *testing.T) {
 			time.Sleep(time.Millisecond)
 			continue
 		}
-		h.Close()
-		if err := h.machine.Load().CheckImage(image); err != nil {
+		d.Close()
+		if err := d.machine.Load().VerifyCheckpoint(image); err != nil {
 			t.Error(err)
 		}
 		if err := image.Close(); err != nil {
@@ -46,34 +46,34 @@ func TestImagesOfARunningMember(t *testing.T) {
 
 // newDriverWithCheckpoints returns a stopped driver with a few keys that writes a checkpoint at every flush.
 // flush flushes it, and reports whether a checkpoint exists.
-func newHostWithImages(t *testing.T, d *memdisk.FS) (h *Host, flush func() (hasImage bool)) {
+func newDriverWithCheckpoints(t *testing.T, fs *memdisk.FS) (d *Driver, flush func() (hasImage bool)) {
 	t.Helper()
-	h = newHost(t, d, 1, 1)
-	h.Start(&nobody{}, nil)
+	d = newDriver(t, fs, 1, 1)
+	d.Start(&noPeers{}, nil)
 	for i := range 10 {
-		if r, _, err := h.Propose(t.Context(), put(t, fmt.Sprint(i))); err != nil || r.Err != nil {
+		if r, _, err := d.Propose(t.Context(), put(t, fmt.Sprint(i))); err != nil || r.Err != nil {
 			t.Fatal(err, r.Err)
 		}
 	}
-	h.Close()
-	h.c.MinImageKeys = 1
+	d.Close()
+	d.cfg.MinCheckpointKeys = 1
 	flush = func() bool {
 		t.Helper()
-		h.images.next = time.Time{} // skip the cooldown
-		if err := h.flush(); err != nil {
+		d.checkpoints.notBefore = time.Time{} // skip the cooldown
+		if err := d.flush(); err != nil {
 			t.Fatal(err)
 		}
-		return hasImage(t, h)
+		return hasCheckpoint(t, d)
 	}
 	if !flush() {
 		t.Fatal("a flush writes no image, so that this tests nothing")
 	}
-	return h, flush
+	return d, flush
 }
 
-func hasImage(t *testing.T, h *Host) bool {
+func hasCheckpoint(t *testing.T, d *Driver) bool {
 	t.Helper()
-	image, err := h.c.Engines.OpenImage()
+	image, err := d.cfg.Engines.OpenCheckpoint()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,10 +82,10 @@ func hasImage(t *testing.T, h *Host) bool {
 
 // A member without space for checkpoints removes the last one before it flushes, and writes a new one as soon
 // as there is space.
-func TestImageIsRemovedForRoom(t *testing.T) {
-	h, flush := newHostWithImages(t, memdisk.New(1))
+func TestCheckpointIsRemovedWhenLowOnSpace(t *testing.T) {
+	d, flush := newDriverWithCheckpoints(t, memdisk.New(1))
 	for _, hasRoom := range []bool{false, false, true} {
-		h.c.Engines.HasImageRoom = func() bool { return hasRoom }
+		d.cfg.Engines.HasCheckpointSpace = func() bool { return hasRoom }
 		if got := flush(); got != hasRoom {
 			t.Errorf("there is an image: %v; there is room for it: %v", got, hasRoom)
 		}
@@ -94,22 +94,22 @@ func TestImageIsRemovedForRoom(t *testing.T) {
 
 // An incoming snapshot gets the space of the checkpoint that it makes obsolete. If the snapshot is not
 // installed, the next flush writes a new checkpoint.
-func TestImageIsRemovedForASnapshot(t *testing.T) {
-	h, flush := newHostWithImages(t, memdisk.New(1))
-	h.bigWrites.check = func(int64) error {
-		if hasImage(t, h) {
+func TestCheckpointIsRemovedForSnapshot(t *testing.T) {
+	d, flush := newDriverWithCheckpoints(t, memdisk.New(1))
+	d.reservations.check = func(int64) error {
+		if hasCheckpoint(t, d) {
 			return errors.New("full")
 		}
 		return nil
 	}
-	imp, err := h.importSnapshot(snapshotFor(t, h))
+	imp, err := d.importSnapshot(snapshotFor(t, d))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := imp.Abandon(); err != nil {
+	if err := imp.Discard(); err != nil {
 		t.Fatal(err)
 	}
-	h.endSnapshot(imp.bigBytes)
+	d.releaseSnapshotSpace(imp.reservedBytes)
 	if !flush() {
 		t.Error("a snapshot was not installed, and there is no other image")
 	}
@@ -117,19 +117,19 @@ func TestImageIsRemovedForASnapshot(t *testing.T) {
 
 // If a checkpoint cannot be written, the previous one is kept, unless a compaction has invalidated it: the
 // new checkpoint may need its space.
-func TestUselessImageIsRemoved(t *testing.T) {
-	d := memdisk.New(1)
-	h, flush := newHostWithImages(t, d)
+func TestInvalidCheckpointIsRemoved(t *testing.T) {
+	fs := memdisk.New(1)
+	d, flush := newDriverWithCheckpoints(t, fs)
 	failedImage := func() (hasImage bool) {
 		t.Helper()
-		h.images.machine = nil // make a new checkpoint due
-		d.FailSync(0)
+		d.checkpoints.machine = nil // make a new checkpoint due
+		fs.FailSync(0)
 		return flush()
 	}
 	if !failedImage() {
 		t.Error("the last image is gone although it is of use")
 	}
-	m := h.Machine()
+	m := d.Machine()
 	body, err := proto.Marshal(&pb.CompactionRequest{Revision: 3})
 	if err != nil {
 		t.Fatal(err)
@@ -138,7 +138,7 @@ func TestUselessImageIsRemoved(t *testing.T) {
 	if _, err := m.Apply([]state.Entry{{Index: index + 1, Term: term, Commands: []state.Command{{Kind: state.KindCompact, Body: body}}}}); err != nil {
 		t.Fatal(err)
 	}
-	for !m.Settled() {
+	for !m.BackgroundWorkDone() {
 		if _, err := m.Step(1000, nil); err != nil {
 			t.Fatal(err)
 		}

@@ -18,14 +18,14 @@ func (g *Groups) Machine() *state.Machine { return g.First().Machine() }
 
 // Find returns the keyspace with the given name, or nil if this member does not know it. The keyspace is not
 // Ready while it is being imported, or while its group lags behind the first group.
-func (g *Groups) Find(name string) *state.Keyspace { return g.withKeys(g.Machine().Find(name)) }
+func (g *Groups) Find(name string) *state.Keyspace { return g.resolve(g.Machine().Find(name)) }
 
 // Keyspaces lists all keyspaces except the default one, in the form that Find returns.
 func (g *Groups) Keyspaces() []*state.Keyspace {
 	var all []*state.Keyspace
 	for _, k := range g.Machine().Keyspaces() {
-		if k.Info().From == 0 { // skip the target and the leftover source of a move
-			all = append(all, g.withKeys(k))
+		if k.Info().Replaces == 0 { // skip the target and the leftover source of a move
+			all = append(all, g.resolve(k))
 		}
 	}
 	return all
@@ -33,13 +33,13 @@ func (g *Groups) Keyspaces() []*state.Keyspace {
 
 // resolve maps a catalog entry to the keyspace in the group that stores its keys. It returns k itself if that
 // keyspace is not available yet.
-func (g *Groups) withKeys(k *state.Keyspace) *state.Keyspace {
-	if k == nil || k.Info().Group == 0 || k.Info().Filling {
+func (g *Groups) resolve(k *state.Keyspace) *state.Keyspace {
+	if k == nil || k.Info().Group == 0 || k.Info().Importing {
 		return k
 	}
-	if h := g.hostOf(k); h != nil {
-		if there := h.machine.Load().FindID(k.ID()); there != nil {
-			return there
+	if d := g.driverOf(k); d != nil {
+		if stored := d.machine.Load().FindID(k.ID()); stored != nil {
+			return stored
 		}
 	}
 	return k
@@ -55,50 +55,50 @@ func (g *Groups) InfoOf(k *state.Keyspace) *state.KeyspaceInfo {
 
 // driverOf returns the driver of the group that stores a keyspace, or nil if this member has not opened that
 // group yet.
-func (g *Groups) hostOf(k *state.Keyspace) *Host {
-	if in := k.Info().Group; in != 0 {
-		return g.Get(in)
+func (g *Groups) driverOf(k *state.Keyspace) *Driver {
+	if group := k.Info().Group; group != 0 {
+		return g.Get(group)
 	}
 	return g.Get(k.Group())
 }
 
 // AwaitKeyspace returns once this member has applied all catalog changes to the named keyspace that completed
 // before the call, such as its creation through another member.
-func (g *Groups) Await(ctx context.Context, name string) error {
+func (g *Groups) AwaitKeyspace(ctx context.Context, name string) error {
 	if err := g.First().ReadBarrier(ctx); err != nil {
 		return err
 	}
 	k := g.Machine().Find(name)
-	if k == nil || k.Info().Group == 0 || k.Info().Filling {
+	if k == nil || k.Info().Group == 0 || k.Info().Importing {
 		return nil
 	}
-	_, err := g.settle(ctx, k)
+	_, err := g.ensureInGroup(ctx, k)
 	return err
 }
 
 // Create creates a keyspace in the least loaded group. i.ID and i.Group are ignored. If Create returns both a
 // keyspace and an error, the keyspace is in the catalog but its group has not created it yet.
-func (g *Groups) Create(ctx context.Context, by auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error) {
-	if i.Filling || g.lostRev(i.Name) == 0 {
+func (g *Groups) Create(ctx context.Context, caller auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error) {
+	if i.Importing || g.revisionFloor(i.Name) == 0 {
 		// This member may not know yet that a keyspace with this name was deleted.
-		if k, err := g.create(ctx, by, i); i.Filling || !errors.Is(err, state.ErrFormerName) {
+		if k, err := g.create(ctx, caller, i); i.Importing || !errors.Is(err, state.ErrFormerName) {
 			return k, err
 		}
 	}
 	// The new keyspace's revisions have to continue after those of its predecessor.
 	defer g.BeginImport(i.Name)()
-	i.Filling = true
+	i.Importing = true
 	// If the client cancels now, its retry must find the keyspace either complete or absent.
 	ctx = context.WithoutCancel(ctx)
-	k, err := g.create(ctx, by, i)
+	k, err := g.create(ctx, caller, i)
 	if err == nil {
-		err = g.openFilled(ctx, by, k, g.lostRev(i.Name))
+		err = g.openImported(ctx, caller, k, g.revisionFloor(i.Name))
 	}
 	if err == nil {
-		return g.settle(ctx, k)
+		return g.ensureInGroup(ctx, k)
 	}
 	if k != nil {
-		err = errors.Join(err, g.First().do(ctx, state.AbandonKeyspace(k.ID())))
+		err = errors.Join(err, g.First().execute(ctx, state.AbortImport(k.ID())))
 	}
 	return nil, err
 }
@@ -114,16 +114,16 @@ func (g *Groups) formerRev(name string) int64 {
 
 // revisionFloor returns the highest revision that clients may have seen under a name for which an empty
 // keyspace is created. After a cluster restore, it is unknown whether a keyspace with this name existed.
-func (g *Groups) lostRev(name string) int64 {
+func (g *Groups) revisionFloor(name string) int64 {
 	if g.Machine().Level() < state.HostingLevel {
 		return 0
 	}
 	return max(g.formerRev(name), g.Machine().LowestRev())
 }
 
-func (g *Groups) create(ctx context.Context, by auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error) {
-	c := state.CreateKeyspaceIn(g.leastLoaded(), i.Name, i.Settings, i.Filling)
-	c.By = by
+func (g *Groups) create(ctx context.Context, caller auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error) {
+	c := state.CreateKeyspaceIn(g.leastLoaded(), i.Name, i.Settings, i.Importing)
+	c.Caller = caller
 	r, _, err := g.First().Propose(ctx, c)
 	if err = cmp.Or(err, r.Err); err != nil {
 		return nil, err
@@ -135,34 +135,34 @@ func (g *Groups) create(ctx context.Context, by auth.Identity, i state.KeyspaceI
 	if k.Info().Group == 0 {
 		return k, nil
 	}
-	there, err := g.settle(ctx, k)
+	stored, err := g.ensureInGroup(ctx, k)
 	if err != nil {
 		return k, err
 	}
-	return there, nil
+	return stored, nil
 }
 
 // ensureInGroup creates a keyspace in its group, unless the group's leader has already done so, and returns
 // it. The keyspace may move concurrently.
-func (g *Groups) settle(ctx context.Context, k *state.Keyspace) (*state.Keyspace, error) {
+func (g *Groups) ensureInGroup(ctx context.Context, k *state.Keyspace) (*state.Keyspace, error) {
 	first, origin := g.First(), cmp.Or(k.Info().Origin, k.ID())
 	for {
-		seen, _ := first.machine.Load().Applied()
-		if k = first.machine.Load().Current(origin); k == nil {
+		catalogIndex, _ := first.machine.Load().Applied()
+		if k = first.machine.Load().FindByOrigin(origin); k == nil {
 			return nil, state.ErrKeyspaceNotFound
 		}
-		if h := g.hostOf(k); h != nil {
-			there := h.machine.Load().FindID(k.ID())
-			if there != nil && (there.Ready() || k.Info().Filling) {
-				return there, nil
+		if d := g.driverOf(k); d != nil {
+			stored := d.machine.Load().FindID(k.ID())
+			if stored != nil && (stored.Ready() || k.Info().Importing) {
+				return stored, nil
 			}
 			var err error
-			if there == nil {
-				err = h.do(ctx, state.PlaceKeyspace(max(seen, k.BackAt()), k.Info()))
+			if stored == nil {
+				err = d.execute(ctx, state.PlaceKeyspace(max(catalogIndex, k.UndeleteIndex()), k.Info()))
 			} else { // the keyspace has moved there, but this member has not applied its last rows yet
-				err = h.ReadBarrier(ctx)
+				err = d.ReadBarrier(ctx)
 			}
-			if err != nil && !errors.Is(err, state.ErrOldPlacement) {
+			if err != nil && !errors.Is(err, state.ErrStalePlacement) {
 				return nil, err
 			}
 			if err == nil {
@@ -170,7 +170,7 @@ func (g *Groups) settle(ctx context.Context, k *state.Keyspace) (*state.Keyspace
 			}
 		}
 		// This member either has not opened the group yet, or lags behind in the first group.
-		if err := first.pause(ctx, first.c.TickInterval); err != nil {
+		if err := first.sleep(ctx, first.cfg.TickInterval); err != nil {
 			return nil, err
 		}
 		if err := first.ReadBarrier(ctx); err != nil {
@@ -182,68 +182,68 @@ func (g *Groups) settle(ctx context.Context, k *state.Keyspace) (*state.Keyspace
 // ProposeImport proposes a command that fills or opens an imported keyspace. If the name belonged to a
 // deleted keyspace, revisions continue after that keyspace's last one. Otherwise the imported revisions are
 // kept, even in a restored cluster, where most imports are new keyspaces.
-func (g *Groups) ProposeFor(ctx context.Context, by auth.Identity, k *state.Keyspace, c state.Command) error {
-	if c.Kind == state.KindKeyspaceOpen {
-		return g.openFilled(ctx, by, k, g.formerRev(k.Info().Name))
+func (g *Groups) ProposeImport(ctx context.Context, caller auth.Identity, k *state.Keyspace, c state.Command) error {
+	if c.Kind == state.KindImportFinish {
+		return g.openImported(ctx, caller, k, g.formerRev(k.Info().Name))
 	}
-	h := g.hostOf(k)
-	if h == nil {
+	d := g.driverOf(k)
+	if d == nil {
 		return replica.ErrNoLeader
 	}
 	if err := g.checkCopySpace(k, writerMarginPercent); err != nil {
 		return err
 	}
-	c.By = by
-	return h.do(ctx, c)
+	c.Caller = caller
+	return d.execute(ctx, c)
 }
 
 // openImported opens a fully imported keyspace for clients. If rev is not 0, its revisions continue after
 // rev.
-func (g *Groups) openFilled(ctx context.Context, by auth.Identity, k *state.Keyspace, rev int64) error {
-	h := g.hostOf(k)
-	if h == nil {
+func (g *Groups) openImported(ctx context.Context, caller auth.Identity, k *state.Keyspace, rev int64) error {
+	d := g.driverOf(k)
+	if d == nil {
 		return replica.ErrNoLeader
 	}
-	if err := h.openAfter(ctx, by, k.ID(), rev); err != nil || h.isFirst() {
+	if err := d.openAfter(ctx, caller, k.ID(), rev); err != nil || d.isFirst() {
 		return err
 	}
-	c := state.OpenKeyspace(k.ID())
-	c.By = by
-	return g.First().do(ctx, c) // this makes the keyspace usable
+	c := state.FinishImport(k.ID())
+	c.Caller = caller
+	return g.First().execute(ctx, c) // this makes the keyspace usable
 }
 
 // writeLoad is an exponentially decaying sum of the bytes that a group has written.
-type load struct {
-	mu    sync.Mutex
-	bytes float64
-	at    time.Time
+type writeLoad struct {
+	mu        sync.Mutex
+	bytes     float64
+	updatedAt time.Time
 }
 
 const (
 	// loadDecayTime is the time after which written bytes have decayed to 1/e.
-	loadMemory = time.Minute
+	loadDecayTime = time.Minute
 	// loadGranularityBytes is the granularity at which the loads of groups are compared.
-	loadStep = 4 << 20
+	loadGranularityBytes = 4 << 20
 )
 
-func (l *load) add(bytes int64, now time.Time) (recent float64) {
+func (l *writeLoad) add(bytes int64, now time.Time) (recent float64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.bytes = l.bytes*math.Exp(-float64(now.Sub(l.at))/float64(loadMemory)) + float64(bytes)
-	l.at = now
+	l.bytes = l.bytes*math.Exp(-float64(now.Sub(l.updatedAt))/float64(loadDecayTime)) + float64(bytes)
+	l.updatedAt = now
 	return l.bytes
 }
 
 // leastLoaded returns the group for a new keyspace: the one with the lowest recent write load or, among
 // equals, the fewest keyspaces. It returns 0 for the first group.
 func (g *Groups) leastLoaded() state.GroupID {
-	count := g.keyspacesIn()
-	best, least, fewest := state.GroupID(0), math.Inf(1), 0
-	for _, h := range g.All() {
-		id := h.c.Group
-		steps := math.Floor(h.load.add(0, h.c.Runtime.Now()) / loadStep)
-		if h.replica.Status().Leader != 0 && (steps < least || steps == least && count[id] < fewest) {
-			best, least, fewest = id, steps, count[id]
+	count := g.keyspaceCounts()
+	best, minLoad, minCount := state.GroupID(0), math.Inf(1), 0
+	for _, d := range g.All() {
+		id := d.cfg.Group
+		steps := math.Floor(d.writeLoad.add(0, d.cfg.Runtime.Now()) / loadGranularityBytes)
+		if d.replica.Status().Leader != 0 && (steps < minLoad || steps == minLoad && count[id] < minCount) {
+			best, minLoad, minCount = id, steps, count[id]
 		}
 	}
 	if best == state.FirstGroup {

@@ -33,17 +33,17 @@ const (
 
 // checkCopySpace returns state.ErrNoCopySpace if this member has no space for more of the copy k.
 func (g *Groups) checkCopySpace(k *state.Keyspace, marginPercent int64) error {
-	c, m := &g.First().c, g.Machine()
+	cfg, m := &g.First().cfg, g.Machine()
 	marginBytes := int64(0)
-	if c.QuotaBytes != nil && c.QuotaBytes() >= 0 {
-		quota, used := c.QuotaBytes(), m.Size().CountedBytes()
+	if cfg.QuotaBytes != nil && cfg.QuotaBytes() >= 0 {
+		quota, used := cfg.QuotaBytes(), m.Size().CountedBytes()
 		marginBytes = quota / 100 * marginPercent
-		nearPurge := used >= quota/100*PurgePercent-marginBytes && len(m.Retired()) > 0
-		if used >= quota-marginBytes || nearPurge && !m.ReplacesByRestore(k) {
+		nearPurge := used >= quota/100*PurgePercent-marginBytes && len(m.SoftDeleted()) > 0
+		if used >= quota-marginBytes || nearPurge && !m.IsRestoreTarget(k) {
 			return fmt.Errorf("%w (%d of %d bytes are in use)", state.ErrNoCopySpace, used, quota)
 		}
 	}
-	if c.CheckRoom != nil && c.CheckRoom(min(marginBytes, maxVolumeMarginBytes)) != nil {
+	if cfg.CheckFreeSpace != nil && cfg.CheckFreeSpace(min(marginBytes, maxVolumeMarginBytes)) != nil {
 		return fmt.Errorf("%w (the volume is almost full)", state.ErrNoCopySpace)
 	}
 	return nil
@@ -62,9 +62,9 @@ func (g *Groups) AbortCopiesIfFull(ctx context.Context) error {
 		if full == nil {
 			continue
 		}
-		err := g.First().do(ctx, state.AbandonKeyspace(k.ID()))
+		err := g.First().execute(ctx, state.AbortImport(k.ID()))
 		if err == nil {
-			g.First().c.Logger.Warn("aborted the move, import or restore of a keyspace", "keyspace", k.Info().Name, "error", full)
+			g.First().cfg.Logger.Warn("aborted the move, import or restore of a keyspace", "keyspace", k.Info().Name, "error", full)
 		} else if !errors.Is(err, state.ErrKeyspaceNotFound) { // otherwise it is complete or already aborted
 			return fmt.Errorf("abort the copy of keyspace %s: %w", k.Info().Name, err)
 		}
@@ -75,12 +75,12 @@ func (g *Groups) AbortCopiesIfFull(ctx context.Context) error {
 // Copying reports whether a move, an import or a restore is in progress, or the first group still has
 // the contents that one has replaced.
 func (g *Groups) Copying() bool {
-	return slices.ContainsFunc(g.Machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Filling || k.Info().From != 0 })
+	return slices.ContainsFunc(g.Machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Importing || k.Info().Replaces != 0 })
 }
 
 // isCopy reports whether a keyspace in the catalog is an unfinished copy. A keyspace that was replaced by a
 // copy has its own ID in From, and stays for movedKeyspaceRetention.
 func isCopy(k *state.Keyspace) bool {
 	i := k.Info()
-	return i.Filling || i.From != 0 && i.From != i.ID
+	return i.Importing || i.Replaces != 0 && i.Replaces != i.ID
 }

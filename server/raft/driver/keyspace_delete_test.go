@@ -18,48 +18,48 @@ import (
 )
 
 // newDriverWithSecondGroup returns the first group's driver of a member that also has a second group.
-func newHostOfTwoGroups(t *testing.T) *Host {
+func newDriverWithSecondGroup(t *testing.T) *Driver {
 	t.Helper()
-	h := newHost(t, memdisk.New(1), 1, 1)
-	groups := h.c.Groups
-	groups.open = func(i state.GroupInfo) (*Host, error) {
-		other, err := newHostOf(t, h, i)
+	d := newDriver(t, memdisk.New(1), 1, 1)
+	groups := d.cfg.Groups
+	groups.open = func(i state.GroupInfo) (*Driver, error) {
+		other, err := newGroupDriver(t, d, i)
 		if err == nil {
-			other.Start(&nobody{}, nil)
+			other.Start(&noPeers{}, nil)
 			t.Cleanup(other.Close)
 		}
 		return other, err
 	}
-	h.Start(&nobody{}, nil)
-	t.Cleanup(h.Close)
+	d.Start(&noPeers{}, nil)
+	t.Cleanup(d.Close)
 	for _, c := range []state.Command{state.RaiseLevel(state.NewestLevel, []uint64{1}), state.AddGroup(2)} {
-		if err := h.do(t.Context(), c); err != nil {
+		if err := d.execute(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if err := groups.OpenMissing(); err != nil {
 		t.Fatal(err)
 	}
-	return h
+	return d
 }
 
 // newGroupDriver creates the driver of another group on the same member.
-func newHostOf(t *testing.T, h *Host, i state.GroupInfo) (*Host, error) {
-	d := memdisk.New(2)
-	engines, e, err := replica.OpenEngines(d, "/engine", memory.Opener{FS: d})
+func newGroupDriver(t *testing.T, d *Driver, i state.GroupInfo) (*Driver, error) {
+	fs := memdisk.New(2)
+	engines, e, err := replica.OpenEngines(fs, "/engine", memory.Opener{FS: fs})
 	if err != nil {
 		return nil, err
 	}
-	m, err := state.Open(state.Options{Engine: e, Group: i.ID, Home: h.c.Groups.Machine})
+	m, err := state.Open(state.Options{Engine: e, Group: i.ID, FirstGroupMachine: d.cfg.Groups.Machine})
 	if err != nil {
 		return nil, err
 	}
 	t.Cleanup(func() { _ = m.Close() }) // nothing needs to be persisted
-	c := h.c
+	c := d.cfg
 	c.Group, c.Engines, c.Machine, c.Hub, c.Events = i.ID, engines, m, watch.NewHub(m.KV(), watch.Options{}), nil
-	start := state.First
-	err = errors.Join(m.Bootstrap(7, i.First), h.c.Log.Append([]wal.Write{{
-		Group: replica.LogOf(h.c.Log, i.ID).ID(), Reset: &wal.Position{Index: start.Index, Term: start.Term},
+	start := state.BootstrapEntry
+	err = errors.Join(m.Bootstrap(7, i.InitialMembers), d.cfg.Log.Append([]wal.Write{{
+		Group: replica.GroupLog(d.cfg.Log, i.ID).ID(), Reset: &wal.Position{Index: start.Index, Term: start.Term},
 		HardState: &raftpb.HardState{Term: &start.Term, Commit: &start.Index},
 	}}))
 	if err != nil {
@@ -70,33 +70,33 @@ func newHostOf(t *testing.T, h *Host, i state.GroupInfo) (*Host, error) {
 
 // A member may apply an undelete before it has propagated the deletion to the keyspace's group. The keyspace
 // must survive.
-func TestLateDeletionSparesAKeyspaceThatIsBack(t *testing.T) {
-	h := newHostOfTwoGroups(t)
-	groups, by := h.c.Groups, auth.Identity{}
-	if err := h.do(t.Context(), state.CreateKeyspaceIn(2, "one", state.KeyspaceSettings{}, false)); err != nil {
+func TestLateDeletionSparesUndeletedKeyspace(t *testing.T) {
+	d := newDriverWithSecondGroup(t)
+	groups, caller := d.cfg.Groups, auth.Identity{}
+	if err := d.execute(t.Context(), state.CreateKeyspaceIn(2, "one", state.KeyspaceSettings{}, false)); err != nil {
 		t.Fatal(err)
 	}
-	k, err := groups.settle(t.Context(), h.Machine().Find("one"))
+	k, err := groups.ensureInGroup(t.Context(), d.Machine().Find("one"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	id, write := k.ID(), put(t, "k")
-	if r, _, err := groups.In(k).Propose(t.Context(), write); err != nil || r.Err != nil {
+	if r, _, err := groups.Handle(k).Propose(t.Context(), write); err != nil || r.Err != nil {
 		t.Fatal(err, r.Err)
 	}
-	if _, err := groups.Retire(t.Context(), by, id); err != nil {
+	if _, err := groups.SoftDelete(t.Context(), caller, id); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := groups.Revive(t.Context(), by, id, "one"); err != nil {
+	if _, err := groups.Undelete(t.Context(), caller, id, "one"); err != nil {
 		t.Fatal(err)
 	}
-	if err := groups.passOnDeletion(t.Context(), groups.Get(2), id); !errors.Is(err, state.ErrKeyspaceNotFound) {
+	if err := groups.propagateDeletion(t.Context(), groups.Get(2), id); !errors.Is(err, state.ErrKeyspaceNotFound) {
 		t.Errorf("got %v", err)
 	}
 	if k := groups.Get(2).Machine().FindID(id); k == nil || k.KV().Rev() != 2 {
 		t.Fatal("the keyspace was deleted")
 	}
-	if err := groups.Delete(t.Context(), by, id); err != nil {
+	if err := groups.Delete(t.Context(), caller, id); err != nil {
 		t.Fatal(err)
 	}
 	if groups.Get(2).Machine().FindID(id) != nil {
@@ -106,33 +106,33 @@ func TestLateDeletionSparesAKeyspaceThatIsBack(t *testing.T) {
 
 // A soft-deleted keyspace is purged after its retention. A clock that is briefly wrong does not shorten the
 // retention.
-func TestDeletedKeyspacesEnd(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1)
-	clock := &hurried{}
-	h.c.Runtime = clock
-	h.Start(&nobody{}, nil)
-	defer h.Close()
-	day := KeptTime
+func TestSoftDeletedKeyspacesExpire(t *testing.T) {
+	d := newDriver(t, memdisk.New(1), 1, 1)
+	clock := &advanceableClock{}
+	d.cfg.Runtime = clock
+	d.Start(&noPeers{}, nil)
+	defer d.Close()
+	day := SoftDeleteRetention
 	for name, age := range map[string]time.Duration{"dated too early": day, "young": day - 8*time.Hour, "dated too late": -10 * day} {
 		name = strings.ReplaceAll(name, " ", "-")
-		if err := h.do(t.Context(), state.CreateKeyspace(name, state.KeyspaceSettings{}, false)); err != nil {
+		if err := d.execute(t.Context(), state.CreateKeyspace(name, state.KeyspaceSettings{}, false)); err != nil {
 			t.Fatal(err)
 		}
-		if err := h.do(t.Context(), state.RetireKeyspace(h.Machine().Find(name).ID(), 1, clock.Now().Add(-age))); err != nil {
+		if err := d.execute(t.Context(), state.SoftDeleteKeyspace(d.Machine().Find(name).ID(), 1, clock.Now().Add(-age))); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, step := range []struct {
 		later time.Duration
 		left  int
-	}{{0, 3}, {seenDeletedTime - time.Minute, 3}, {time.Minute, 2}, {time.Hour, 2}, {time.Hour, 1}, {day - 9*time.Hour, 1}, {time.Hour, 0}} {
+	}{{0, 3}, {minObservedDeletionAge - time.Minute, 3}, {time.Minute, 2}, {time.Hour, 2}, {time.Hour, 1}, {day - 9*time.Hour, 1}, {time.Hour, 0}} {
 		clock.ahead.Add(int64(step.later))
 		for range 3 {
-			if _, err := h.c.Groups.EndRetired(t.Context(), false); err != nil {
+			if _, err := d.cfg.Groups.PurgeSoftDeleted(t.Context(), false); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if left := h.c.Groups.Retired(); len(left) != step.left {
+		if left := d.cfg.Groups.SoftDeleted(); len(left) != step.left {
 			t.Errorf("after another %v, left are %v, want %d", step.later, left, step.left)
 		}
 	}
@@ -140,29 +140,29 @@ func TestDeletedKeyspacesEnd(t *testing.T) {
 
 // A deletion with a timestamp a year in the future also expires after the retention, even if other keyspaces
 // are deleted every day.
-func TestADeletionThatWasDatedAheadEnds(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1)
-	clock := &hurried{}
-	h.c.Runtime = clock
-	h.Start(&nobody{}, nil)
-	defer h.Close()
+func TestFutureDatedDeletionExpires(t *testing.T) {
+	d := newDriver(t, memdisk.New(1), 1, 1)
+	clock := &advanceableClock{}
+	d.cfg.Runtime = clock
+	d.Start(&noPeers{}, nil)
+	defer d.Close()
 	for _, step := range []struct {
 		name  string
 		ahead time.Duration
-	}{{"ahead", 365 * KeptTime}, {"young", 0}} {
-		if err := h.do(t.Context(), state.CreateKeyspace(step.name, state.KeyspaceSettings{}, false)); err != nil {
+	}{{"ahead", 365 * SoftDeleteRetention}, {"young", 0}} {
+		if err := d.execute(t.Context(), state.CreateKeyspace(step.name, state.KeyspaceSettings{}, false)); err != nil {
 			t.Fatal(err)
 		}
-		if err := h.do(t.Context(), state.RetireKeyspace(h.Machine().Find(step.name).ID(), 1, clock.Now().Add(step.ahead))); err != nil {
+		if err := d.execute(t.Context(), state.SoftDeleteKeyspace(d.Machine().Find(step.name).ID(), 1, clock.Now().Add(step.ahead))); err != nil {
 			t.Fatal(err)
 		}
-		if ended, err := h.c.Groups.EndRetired(t.Context(), false); ended || err != nil {
+		if ended, err := d.cfg.Groups.PurgeSoftDeleted(t.Context(), false); ended || err != nil {
 			t.Fatal(ended, err)
 		}
-		clock.ahead.Add(int64(KeptTime / 2))
+		clock.ahead.Add(int64(SoftDeleteRetention / 2))
 	}
-	ended, err := h.c.Groups.EndRetired(t.Context(), false)
-	if left := h.c.Groups.Retired(); !ended || err != nil || len(left) != 1 || left[0].Name != "young" {
+	ended, err := d.cfg.Groups.PurgeSoftDeleted(t.Context(), false)
+	if left := d.cfg.Groups.SoftDeleted(); !ended || err != nil || len(left) != 1 || left[0].Name != "young" {
 		t.Errorf("left are %v, %v", left, err)
 	}
 }
@@ -170,25 +170,25 @@ func TestADeletionThatWasDatedAheadEnds(t *testing.T) {
 // The leader may first see a keyspace after it was deleted and undeleted. It must restart lease expiry, which
 // the deletion stopped.
 func TestLeaseClocksStartAfterAnUndelete(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1)
-	h.Start(&nobody{}, nil)
-	defer h.Close()
+	d := newDriver(t, memdisk.New(1), 1, 1)
+	d.Start(&noPeers{}, nil)
+	defer d.Close()
 	runs := func(name string) {
 		t.Helper()
-		for end := time.Now().Add(30 * time.Second); !h.Machine().Find(name).Leases().IsPrimary(); time.Sleep(time.Millisecond) {
+		for end := time.Now().Add(30 * time.Second); !d.Machine().Find(name).Leases().IsPrimary(); time.Sleep(time.Millisecond) {
 			if time.Now().After(end) {
 				t.Fatalf("the clocks of the leases in %s stand still", name)
 			}
 		}
 	}
 	for _, name := range []string{"one", "two"} {
-		if err := h.do(t.Context(), state.CreateKeyspace(name, state.KeyspaceSettings{}, false)); err != nil {
+		if err := d.execute(t.Context(), state.CreateKeyspace(name, state.KeyspaceSettings{}, false)); err != nil {
 			t.Fatal(err)
 		}
 		runs(name)
-		h.Machine().Find("one").Leases().Demote() // as a deletion does
+		d.Machine().Find("one").Leases().Demote() // as a deletion does
 	}
-	if err := h.do(t.Context(), state.CreateKeyspace("three", state.KeyspaceSettings{}, false)); err != nil { // makes the leader check the catalog again
+	if err := d.execute(t.Context(), state.CreateKeyspace("three", state.KeyspaceSettings{}, false)); err != nil { // makes the leader check the catalog again
 		t.Fatal(err)
 	}
 	runs("three")
@@ -197,19 +197,19 @@ func TestLeaseClocksStartAfterAnUndelete(t *testing.T) {
 
 // A deletion may be proposed during an import, and be applied after clients have used the keyspace. It must
 // then be retried; otherwise their revisions would not be recorded, and the keyspace could not be undeleted.
-func TestDeletionOfAnImportThatEnds(t *testing.T) {
-	h := newHostOfTwoGroups(t)
-	groups, by := h.c.Groups, auth.Identity{}
+func TestDeletionRacesWithImport(t *testing.T) {
+	d := newDriverWithSecondGroup(t)
+	groups, caller := d.cfg.Groups, auth.Identity{}
 	defer groups.BeginImport("one")()
-	k, err := groups.Create(t.Context(), by, state.KeyspaceInfo{Name: "one", Filling: true})
+	k, err := groups.Create(t.Context(), caller, state.KeyspaceInfo{Name: "one", Importing: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	late := groups.deletion(k, time.Time{})
-	if err := groups.openFilled(t.Context(), by, k, 0); err != nil {
+	late := groups.deleteCommand(k, time.Time{})
+	if err := groups.openImported(t.Context(), caller, k, 0); err != nil {
 		t.Fatal(err)
 	}
-	if err := h.do(t.Context(), late); !errors.Is(err, state.ErrKeyspaceNotFound) || h.Machine().Find("one") == nil {
+	if err := d.execute(t.Context(), late); !errors.Is(err, state.ErrKeyspaceNotFound) || d.Machine().Find("one") == nil {
 		t.Errorf("the late deletion: %v; want that it fails, and that the keyspace stays", err)
 	}
 }
@@ -219,12 +219,12 @@ func TestDeletionOfAnImportThatEnds(t *testing.T) {
 func TestDeleteFailsUnlessTheGroupCommitsIt(t *testing.T) {
 	for name, keptSince := range map[string]time.Time{"permanent": {}, "recoverable": time.Unix(1, 0)} {
 		t.Run(name, func(t *testing.T) {
-			h := newHostOfTwoGroups(t)
-			groups := h.c.Groups
-			if err := h.do(t.Context(), state.CreateKeyspaceIn(2, "one", state.KeyspaceSettings{}, false)); err != nil {
+			d := newDriverWithSecondGroup(t)
+			groups := d.cfg.Groups
+			if err := d.execute(t.Context(), state.CreateKeyspaceIn(2, "one", state.KeyspaceSettings{}, false)); err != nil {
 				t.Fatal(err)
 			}
-			k, err := groups.settle(t.Context(), h.Machine().Find("one"))
+			k, err := groups.ensureInGroup(t.Context(), d.Machine().Find("one"))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -13,12 +13,12 @@ import (
 
 // fixedResponsePeers is a transport to a peer that always returns the same response, or does not respond if
 // that is empty.
-type asked struct {
-	nobody
+type fixedResponsePeers struct {
+	noPeers
 	answer string
 }
 
-func (a *asked) Call(context.Context, uint64, string, []byte) ([]byte, error) {
+func (a *fixedResponsePeers) Call(context.Context, uint64, string, []byte) ([]byte, error) {
 	if a.answer == "" {
 		return nil, replica.ErrStopped
 	}
@@ -26,17 +26,17 @@ func (a *asked) Call(context.Context, uint64, string, []byte) ([]byte, error) {
 }
 
 // offsetClock is a clock that a test can set forward.
-type shifted struct {
+type offsetClock struct {
 	systemRuntime
 	by atomic.Int64
 }
 
-func (s *shifted) Now() time.Time { return time.Now().Add(time.Duration(s.by.Load())) }
+func (s *offsetClock) Now() time.Time { return time.Now().Add(time.Duration(s.by.Load())) }
 
 // An unfinished import is deleted once no member can be running it.
-func TestAbandonImports(t *testing.T) {
+func TestAbortOrphanedImports(t *testing.T) {
 	for name, c := range map[string]struct {
-		answer string
+		response string
 		// atOnce and later say whether the keyspace is deleted immediately, and after the grace period.
 		atOnce, later bool
 	}{
@@ -46,31 +46,31 @@ func TestAbandonImports(t *testing.T) {
 		"the peer runs an older version": {`{"not_leader":true}`, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := newHost(t, memdisk.New(1), 1, 1)
-			clock := &shifted{}
-			h.c.Runtime = clock
-			h.Start(&asked{answer: c.answer}, nil)
-			defer h.Close()
-			if err := h.do(t.Context(), state.RaiseLevel(state.NewestLevel, []uint64{1})); err != nil {
+			d := newDriver(t, memdisk.New(1), 1, 1)
+			clock := &offsetClock{}
+			d.cfg.Runtime = clock
+			d.Start(&fixedResponsePeers{answer: c.response}, nil)
+			defer d.Close()
+			if err := d.execute(t.Context(), state.RaiseLevel(state.NewestLevel, []uint64{1})); err != nil {
 				t.Fatal(err)
 			}
-			if err := h.do(t.Context(), state.CreateKeyspace("one", state.KeyspaceSettings{}, true)); err != nil {
+			if err := d.execute(t.Context(), state.CreateKeyspace("one", state.KeyspaceSettings{}, true)); err != nil {
 				t.Fatal(err)
 			}
 			peer := state.MemberChange{Kind: state.AddLearner, Member: state.Member{ID: 2, PeerURLs: []string{"http://h:2"}}, MaxLearners: 1}
-			if _, err := h.ChangeMembers(t.Context(), peer); err != nil {
+			if _, err := d.ChangeMembers(t.Context(), peer); err != nil {
 				t.Fatal(err)
 			}
 			deleted := func() bool {
-				if err := h.c.Groups.AbandonImports(t.Context()); err != nil {
+				if err := d.cfg.Groups.AbortOrphanedImports(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				return h.Machine().Find("one") == nil
+				return d.Machine().Find("one") == nil
 			}
 			if got := deleted(); got != c.atOnce {
 				t.Errorf("it is deleted at once: %t", got)
 			}
-			clock.by.Store(int64(importPatience))
+			clock.by.Store(int64(importGracePeriod))
 			if got := deleted(); got != c.later {
 				t.Errorf("it is deleted later: %t", got)
 			}

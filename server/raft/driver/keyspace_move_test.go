@@ -29,8 +29,8 @@ func TestCopyRounds(t *testing.T) {
 				if rounds == 100 {
 					t.Fatal("it does not end")
 				}
-				left := c.next(bytes, r.share())
-				more, err = r.ended(bytes)
+				left := c.next(bytes, r.dutyCycle())
+				more, err = r.finishRound(bytes)
 				bytes = left
 			}
 			if rounds != c.rounds || !errors.Is(err, c.err) {
@@ -43,7 +43,7 @@ func TestCopyRounds(t *testing.T) {
 // A member that is stopping does not wait for the command that would abort its move.
 func TestStopDuringAMove(t *testing.T) {
 	f := freeze(t)
-	m := &move{g: f.c.Groups, source: f.one, target: f.Machine().Target(f.one.ID())}
+	m := &move{groups: f.cfg.Groups, source: f.one, target: f.Machine().Target(f.one.ID())}
 	stopped, stop := context.WithCancel(t.Context())
 	stop()
 	if err := m.run(stopped); err == nil {

@@ -19,13 +19,13 @@ func (o outcome) Receive(r replica.Reply) { o <- r }
 
 // A member may transfer the tokens of a move's source several times. That must not revive a token from before
 // a password change.
-func TestTokensPassedOnAgain(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1)
-	h.Start(&nobody{}, nil)
-	defer h.Close()
+func TestRepeatedTokenTransfer(t *testing.T) {
+	d := newDriver(t, memdisk.New(1), 1, 1)
+	d.Start(&noPeers{}, nil)
+	defer d.Close()
 	do := func(c state.Command) {
 		t.Helper()
-		if err := h.do(t.Context(), c); err != nil {
+		if err := d.execute(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -40,80 +40,80 @@ func TestTokensPassedOnAgain(t *testing.T) {
 	var places []*state.Keyspace
 	for _, name := range []string{"old", "new"} {
 		do(state.CreateKeyspace(name, state.KeyspaceSettings{}, false))
-		k := h.Machine().Find(name)
+		k := d.Machine().Find(name)
 		user(k, state.KindUserAdd, &pb.AuthUserAddRequest{Name: "u", HashedPassword: "b25l"})
 		places = append(places, k)
 	}
 	from, to := places[0], places[1]
 	from.Tokens().Assign("u.1", from.Auth().Account("u"))
 	do(state.FreezeKeyspace(from.ID(), to.ID(), true)) // as after a move
-	h.c.Groups.passTokens()
+	d.cfg.Groups.transferTokens()
 	if _, ok := to.Tokens().Lookup("u.1", to.Auth()); !ok {
 		t.Error("the token is unknown at the new place")
 	}
 	user(to, state.KindUserChangePassword, &pb.AuthUserChangePasswordRequest{Name: "u", HashedPassword: "dHdv"})
-	h.c.Groups.passTokens()
+	d.cfg.Groups.transferTokens()
 	if _, ok := to.Tokens().Lookup("u.1", to.Auth()); ok {
 		t.Error("a login outlives a new password")
 	}
 }
 
 // frozenFixture is a driver with a keyspace that is frozen for a move.
-type frozen struct {
-	*Host
+type frozenFixture struct {
+	*Driver
 	t      *testing.T
 	one    *state.Keyspace
 	target state.KeyspaceID
 }
 
 // freeze creates the keyspace, applies commands to it, and freezes it.
-func freeze(t *testing.T, before ...state.Command) frozen {
+func freeze(t *testing.T, before ...state.Command) frozenFixture {
 	t.Helper()
-	h := newHost(t, memdisk.New(1), 1, 1)
-	h.Start(&nobody{}, nil)
-	t.Cleanup(h.Close)
-	f := frozen{Host: h, t: t}
+	d := newDriver(t, memdisk.New(1), 1, 1)
+	d.Start(&noPeers{}, nil)
+	t.Cleanup(d.Close)
+	f := frozenFixture{Driver: d, t: t}
 	f.must(state.AddGroup(2))
 	f.must(state.CreateKeyspace("one", state.KeyspaceSettings{}, false))
-	f.one = h.Machine().Find("one")
+	f.one = d.Machine().Find("one")
 	for _, c := range before {
 		c.Keyspace = f.one.ID()
 		f.must(c)
 	}
-	h.c.Groups.moves.begin(f.one.ID()) // otherwise the leader aborts the move
+	d.cfg.Groups.moves.begin(f.one.ID()) // otherwise the leader aborts the move
 	f.must(state.MoveKeyspace(f.one.ID(), 2))
-	f.target = h.Machine().Target(f.one.ID()).ID()
+	f.target = d.Machine().Target(f.one.ID()).ID()
 	f.must(state.FreezeKeyspace(f.one.ID(), f.target, true))
 	return f
 }
 
-func (f frozen) must(c state.Command) {
+func (f frozenFixture) must(c state.Command) {
 	f.t.Helper()
-	if err := f.do(f.t.Context(), c); err != nil {
+	if err := f.execute(f.t.Context(), c); err != nil {
 		f.t.Fatal(err)
 	}
 }
 
-func (f frozen) giveUp() {
+func (f frozenFixture) abortMove() {
 	f.t.Helper()
 	f.must(state.FreezeKeyspace(f.one.ID(), f.target, false))
 }
 
 // A command that waits for a move is dropped once its client has canceled. Otherwise it could overwrite a
 // newer write.
-func TestNoCommandAfterAMoveForWhoGaveUp(t *testing.T) {
+func TestCanceledCommandIsNotRetriedAfterMove(t *testing.T) {
 	f := freeze(t)
 	var w replica.Waiter
 	got := make(outcome, 1)
-	if err := f.InKeyspace(f.one).ProposeThen(&w, put(t, "k"), got); err != nil {
+	if err := f.KeyspaceHandle(f.one).ProposeAsync(&w, put(t, "k"), got); err != nil {
 		t.Fatal(err)
 	}
 	if err := f.ReadBarrier(t.Context()); err != nil { // the command has been rejected by now
 		t.Fatal(err)
 	}
 	time.Sleep(20 * time.Millisecond)
-	w.End(replica.Reply{Err: context.Canceled})
-	f.giveUp()
+	w.Cancel(replica.Reply{Err: context.Canceled})
+	f.abortMove()
 	if r := <-got; r.Err == nil {
 		t.Errorf("the command took effect: %+v, revision %d", r, f.one.KV().Rev())
 	}
@@ -121,20 +121,20 @@ func TestNoCommandAfterAMoveForWhoGaveUp(t *testing.T) {
 
 // The leases of a frozen keyspace cannot be renewed. If the move is aborted, each lease gets its full TTL
 // again.
-func TestLeasesOutliveAMoveThatIsGivenUp(t *testing.T) {
+func TestLeasesSurviveAbortedMove(t *testing.T) {
 	grant, err := proto.Marshal(&pb.LeaseGrantRequest{ID: 7, TTL: 2})
 	if err != nil {
 		t.Fatal(err)
 	}
 	f := freeze(t, state.Command{Kind: state.KindLeaseGrant, Body: grant})
 	time.Sleep(2200 * time.Millisecond) // longer than the TTL
-	f.giveUp()
+	f.abortMove()
 	for end := time.Now().Add(30 * time.Second); !f.one.Leases().IsPrimary(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("the clocks of its leases stand still")
 		}
 	}
-	if left, err := f.one.Leases().Remaining(7, f.c.Runtime.Now()); err != nil || left <= 0 {
+	if left, err := f.one.Leases().Remaining(7, f.cfg.Runtime.Now()); err != nil || left <= 0 {
 		t.Errorf("the lease has %v left, %v", left, err)
 	}
 }

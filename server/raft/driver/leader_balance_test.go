@@ -15,12 +15,12 @@ import (
 )
 
 // connectedPeers is capturingPeers whose peers have been connected for a long time.
-type connected struct{ *answers }
+type connectedPeers struct{ *capturingPeers }
 
-func (connected) Connected(uint64) time.Time { return time.Unix(1, 0) }
+func (connectedPeers) Connected(uint64) time.Time { return time.Unix(1, 0) }
 
 // acknowledge returns the response of a peer that votes for this member and stores all its entries.
-func agree(q *raftpb.Message) *raftpb.Message {
+func acknowledge(q *raftpb.Message) *raftpb.Message {
 	r := &raftpb.Message{From: q.To, To: q.From, Term: q.Term}
 	switch q.GetType() {
 	case raftpb.MsgPreVote:
@@ -38,7 +38,7 @@ func agree(q *raftpb.Message) *raftpb.Message {
 // A leader transfers one of its groups, but not to a member whose apply is stalled, which would transfer it
 // back. Older versions do not report their applied index. A leaving member gets no group either, because it
 // would commit its own removal and leave the group without a leader.
-func TestSpreadingAvoidsWhoHangsOrLeaves(t *testing.T) {
+func TestBalancingAvoidsStalledAndLeavingMembers(t *testing.T) {
 	const hangs, unknown = 1, 0
 	const elected = 2 // the index of the new leader's first entry
 	for _, c := range []struct {
@@ -54,43 +54,43 @@ func TestSpreadingAvoidsWhoHangsOrLeaves(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			members := append([]uint64{1}, slices.Sorted(maps.Keys(c.applied))...)
-			first, h := newHost(t, memdisk.New(1), 1, 1), newHost(t, memdisk.New(2), 1, members...)
-			h.c.Groups = first.c.Groups
-			h.c.Groups.add(h)
-			m1, err := first.StartManually(&nobody{}, nil)
+			first, d := newDriver(t, memdisk.New(1), 1, 1), newDriver(t, memdisk.New(2), 1, members...)
+			d.cfg.Groups = first.cfg.Groups
+			d.cfg.Groups.add(d)
+			m1, err := first.StartManually(&noPeers{}, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
-			a := &answers{sent: make(chan *raftpb.Message, 1000)}
-			m, err := h.StartManually(connected{a}, nil)
+			a := &capturingPeers{sent: make(chan *raftpb.Message, 1000)}
+			m, err := d.StartManually(connectedPeers{a}, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer first.Close()
-			defer h.Close()
+			defer d.Close()
 			work := func(m Manual) {
 				t.Helper()
-				if err := m.RaftTurn(true); err != nil {
+				if err := m.StepRaft(true); err != nil {
 					t.Fatal(err)
 				}
-				if err := m.LogTurn(); err != nil {
+				if err := m.StepWAL(); err != nil {
 					t.Fatal(err)
 				}
-				if _, err := m.ApplyTurn(); err != nil {
+				if _, err := m.StepApply(); err != nil {
 					t.Fatal(err)
 				}
 			}
 			if c.leaves != 0 {
-				letLeave(t, first, c.leaves, func() { work(m1) })
+				addLeavingLearner(t, first, c.leaves, func() { work(m1) })
 			}
 			var next uint64
-			for range 5 * h.c.ElectionTicks {
-				h.spreadFrom = elected // as seen by the previous check
+			for range 5 * d.cfg.ElectionTicks {
+				d.balanceCommitIndex = elected // as seen by the previous check
 				work(m1)
 				work(m)
 				for len(a.sent) > 0 {
 					q := <-a.sent
-					r := agree(q)
+					r := acknowledge(q)
 					switch q.GetType() {
 					case raftpb.MsgApp:
 						if r.GetIndex() > elected && q.GetTo() > 3 {
@@ -102,13 +102,13 @@ func TestSpreadingAvoidsWhoHangsOrLeaves(t *testing.T) {
 						next = q.GetTo()
 						continue
 					}
-					h.Receive(r)
+					d.Receive(r)
 				}
 				if next != 0 {
 					break
 				}
 			}
-			if !first.Status().IsLeader() || !h.Status().IsLeader() {
+			if !first.Status().IsLeader() || !d.Status().IsLeader() {
 				t.Fatal("this member does not lead both groups")
 			}
 			if next != c.want {
@@ -119,13 +119,13 @@ func TestSpreadingAvoidsWhoHangsOrLeaves(t *testing.T) {
 }
 
 // addLeavingLearner adds a learner to a single-member cluster, and marks it as leaving. work runs one step.
-func letLeave(t *testing.T, h *Host, id uint64, work func()) {
+func addLeavingLearner(t *testing.T, d *Driver, id uint64, work func()) {
 	t.Helper()
 	until := func(done func() bool) {
 		t.Helper()
 		for turns := 0; !done(); turns++ {
-			if turns > 10*h.c.ElectionTicks {
-				t.Fatalf("the member does not get on: %+v", h.Status())
+			if turns > 10*d.cfg.ElectionTicks {
+				t.Fatalf("the member does not get on: %+v", d.Status())
 			}
 			work()
 		}
@@ -140,9 +140,9 @@ func letLeave(t *testing.T, h *Host, id uint64, work func()) {
 			t.Fatalf("%+v", r)
 		}
 	}
-	until(func() bool { return h.Status().IsLeader() })
-	p := h.replica.Proposals
-	await(p.Add(state.RaiseLevel(state.NewestLevel, []uint64{h.c.ID})))
+	until(func() bool { return d.Status().IsLeader() })
+	p := d.replica.Proposals
+	await(p.Add(state.RaiseLevel(state.NewestLevel, []uint64{d.cfg.ID})))
 	await(p.AddChange(state.MemberChange{Kind: state.AddLearner, MaxLearners: 1, Member: state.Member{ID: id, PeerURLs: []string{"http://h:2"}}}))
 	await(p.Add(state.LeaveMember(id)))
 }

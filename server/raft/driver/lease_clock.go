@@ -6,49 +6,49 @@ import (
 )
 
 // leaseStallTolerance returns how long the lease clock keeps running while renewals are blocked.
-func (h *Host) leasePatience() time.Duration { return max(time.Second, 3*h.c.TickInterval) }
+func (d *Driver) leaseStallTolerance() time.Duration { return max(time.Second, 3*d.cfg.TickInterval) }
 
 // leaseClock is the clock by which leases expire. It pauses while no client can renew a lease because this
 // member applies nothing, for example while disks are stalled or apply waits for a flush.
 type leaseClock struct {
-	patience time.Duration
+	stallTolerance time.Duration
 
 	mu sync.Mutex
 	// A renewal that arrived at the time since is blocked until targetIndex is applied. pausedTotal is how
 	// long the clock had been paused before that.
-	since  time.Time
-	goal   uint64
-	behind time.Duration
+	since       time.Time
+	targetIndex uint64
+	pausedTotal time.Duration
 }
 
 // update is called on every tick with the commit index and the applied index. termApplied is set once an
 // entry of the current term is applied; before that, a leader renews no leases.
-func (c *leaseClock) note(now time.Time, committed, applied uint64, current bool) {
+func (c *leaseClock) update(now time.Time, committed, applied uint64, termApplied bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if current && applied >= c.goal {
-		c.behind += c.stoodStill(now)
-		c.since, c.goal = now, committed
+	if termApplied && applied >= c.targetIndex {
+		c.pausedTotal += c.currentPause(now)
+		c.since, c.targetIndex = now, committed
 	}
 }
 
 // currentPause returns how long the clock has been paused since the last time that a renewal could have
 // succeeded.
-func (c *leaseClock) stoodStill(now time.Time) time.Duration {
-	return max(0, now.Sub(c.since)-c.patience)
+func (c *leaseClock) currentPause(now time.Time) time.Duration {
+	return max(0, now.Sub(c.since)-c.stallTolerance)
 }
 
 func (c *leaseClock) read(now time.Time) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return now.Add(-c.behind - c.stoodStill(now))
+	return now.Add(-c.pausedTotal - c.currentPause(now))
 }
 
 // leaseTime returns the current time of the lease clock.
-func (h *Host) leaseTime() time.Time { return h.leaseClock.read(h.c.Runtime.Now()) }
+func (d *Driver) leaseTime() time.Time { return d.leaseClock.read(d.cfg.Runtime.Now()) }
 
-func (h *Host) noteLeaseTime() {
-	s := h.replica.Status()
-	applied, term := h.machine.Load().Applied()
-	h.leaseClock.note(h.c.Runtime.Now(), s.Committed, applied, term == s.Term)
+func (d *Driver) updateLeaseClock() {
+	s := d.replica.Status()
+	applied, term := d.machine.Load().Applied()
+	d.leaseClock.update(d.cfg.Runtime.Now(), s.Committed, applied, term == s.Term)
 }

@@ -16,68 +16,68 @@ import (
 )
 
 // advanceableClock is a clock that a test can advance.
-type hurried struct {
+type advanceableClock struct {
 	systemRuntime
 	ahead atomic.Int64
 }
 
-func (r *hurried) Now() time.Time { return time.Now().Add(time.Duration(r.ahead.Load())) }
+func (r *advanceableClock) Now() time.Time { return time.Now().Add(time.Duration(r.ahead.Load())) }
 
 // stallingApplier blocks in the next Apply after stallNext is set, until resume is closed.
-type hangingApplier struct {
+type stallingApplier struct {
 	Applier
-	hang        atomic.Bool
-	hangs, goOn chan struct{}
+	stallNext       atomic.Bool
+	stalled, resume chan struct{}
 }
 
-func (a *hangingApplier) Apply(entries *replica.Apply) (replica.Applied, error) {
-	if a.hang.Swap(false) {
-		close(a.hangs)
-		<-a.goOn
+func (a *stallingApplier) Apply(entries *replica.Apply) (replica.Applied, error) {
+	if a.stallNext.Swap(false) {
+		close(a.stalled)
+		<-a.resume
 	}
 	return a.Applier.Apply(entries)
 }
 
 // While apply is stalled, no lease can be renewed. So no lease expires, and each has the same TTL left
 // afterwards.
-func TestLeasesWaitWhileApplyingHangs(t *testing.T) {
+func TestLeaseClockPausesWhileApplyStalls(t *testing.T) {
 	const ttl = 5
-	h := newHost(t, memdisk.New(1), 1, 1)
-	clock := &hurried{}
-	a := &hangingApplier{Applier: h.applier, hangs: make(chan struct{}), goOn: make(chan struct{})}
-	h.c.Runtime, h.applier = clock, a
-	h.Start(&nobody{}, nil)
-	defer h.Close()
+	d := newDriver(t, memdisk.New(1), 1, 1)
+	clock := &advanceableClock{}
+	a := &stallingApplier{Applier: d.applier, stalled: make(chan struct{}), resume: make(chan struct{})}
+	d.cfg.Runtime, d.applier = clock, a
+	d.Start(&noPeers{}, nil)
+	defer d.Close()
 	grant, err := proto.Marshal(&pb.LeaseGrantRequest{ID: 7, TTL: ttl})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r, _, err := h.Propose(t.Context(), state.Command{Kind: state.KindLeaseGrant, Body: grant}); err != nil || r.Err != nil {
+	if r, _, err := d.Propose(t.Context(), state.Command{Kind: state.KindLeaseGrant, Body: grant}); err != nil || r.Err != nil {
 		t.Fatal(err, r.Err)
 	}
-	if _, err := h.RenewLease(t.Context(), 7); err != nil {
+	if _, err := d.RenewLease(t.Context(), 7); err != nil {
 		t.Fatal(err)
 	}
-	a.hang.Store(true)
+	a.stallNext.Store(true)
 	written := make(chan error, 1)
 	go func() {
-		_, _, err := h.Propose(t.Context(), put(t, "k"))
+		_, _, err := d.Propose(t.Context(), put(t, "k"))
 		written <- err
 	}()
-	<-a.hangs
+	<-a.stalled
 	clock.ahead.Add(int64(10 * ttl * time.Second))
-	time.Sleep(10 * h.c.TickInterval) // the leader checks for expired leases on every tick
-	close(a.goOn)
+	time.Sleep(10 * d.cfg.TickInterval) // the leader checks for expired leases on every tick
+	close(a.resume)
 	if err := <-written; err != nil {
 		t.Fatal(err)
 	}
-	if left, err := h.LeaseRemaining(t.Context(), 7); err != nil || left < ttl/2*time.Second {
+	if left, err := d.LeaseRemaining(t.Context(), 7); err != nil || left < ttl/2*time.Second {
 		t.Errorf("the lease has %v left, %v", left, err)
 	}
-	for end := time.Now().Add(30 * time.Second); h.Machine().Leases().Len() > 0; {
+	for end := time.Now().Add(30 * time.Second); d.Machine().Leases().Len() > 0; {
 		// A larger jump in one step would look like a suspended process.
 		turn := make(chan struct{})
-		h.inbox.do(func(*replica.Replica) error {
+		d.inbox.schedule(func(*replica.Replica) error {
 			clock.ahead.Add(int64(50 * time.Millisecond))
 			close(turn)
 			return nil
@@ -90,26 +90,26 @@ func TestLeasesWaitWhileApplyingHangs(t *testing.T) {
 }
 
 // A client is told that its lease has expired only after the lease and its keys are deleted.
-func TestExpiredLeaseIsGoneWhenItsClientHears(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1)
-	h.c.TickInterval = 200 * time.Millisecond // the leader checks for expired leases on every tick
-	h.Start(&nobody{}, nil)
-	defer h.Close()
+func TestLeaseIsRevokedBeforeExpiryIsReported(t *testing.T) {
+	d := newDriver(t, memdisk.New(1), 1, 1)
+	d.cfg.TickInterval = 200 * time.Millisecond // the leader checks for expired leases on every tick
+	d.Start(&noPeers{}, nil)
+	defer d.Close()
 	grant, err := proto.Marshal(&pb.LeaseGrantRequest{ID: 7, TTL: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r, _, err := h.Propose(t.Context(), state.Command{Kind: state.KindLeaseGrant, Body: grant}); err != nil || r.Err != nil {
+	if r, _, err := d.Propose(t.Context(), state.Command{Kind: state.KindLeaseGrant, Body: grant}); err != nil || r.Err != nil {
 		t.Fatal(err, r.Err)
 	}
 	for left := time.Second; left > 0 && err == nil; {
-		left, err = h.LeaseRemaining(t.Context(), 7)
+		left, err = d.LeaseRemaining(t.Context(), 7)
 	}
 	time.Sleep(2 * time.Millisecond) // the remaining TTL was rounded down
-	if _, err := h.RenewLease(t.Context(), 7); !errors.Is(err, lease.ErrNotFound) {
+	if _, err := d.RenewLease(t.Context(), 7); !errors.Is(err, lease.ErrNotFound) {
 		t.Errorf("renewing it: %v", err)
 	}
-	if n := h.Machine().Leases().Len(); n > 0 {
+	if n := d.Machine().Leases().Len(); n > 0 {
 		t.Error("the lease is still there")
 	}
 }

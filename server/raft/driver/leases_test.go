@@ -11,31 +11,33 @@ import (
 )
 
 // expiryCounter counts the expired leases of each keyspace.
-type expiring struct {
-	Unobserved
+type expiryCounter struct {
+	NopObserver
 	leases map[state.KeyspaceID]int
 }
 
-func (e expiring) Expiring(in state.KeyspaceID, _ uint64, ids []lease.ID) { e.leases[in] += len(ids) }
+func (e expiryCounter) LeasesExpired(in state.KeyspaceID, _ uint64, ids []lease.ID) {
+	e.leases[in] += len(ids)
+}
 
 // Mass expiry of leases in one keyspace does not delay expiry in the others.
-func TestLeasesExpireInTurn(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1)
-	seen := expiring{leases: map[state.KeyspaceID]int{}}
-	h.c.Observer = seen
-	h.c.TickInterval = 2 * time.Second / expireRate // for two leases
+func TestLeaseExpiryIsFairAcrossKeyspaces(t *testing.T) {
+	d := newDriver(t, memdisk.New(1), 1, 1)
+	seen := expiryCounter{leases: map[state.KeyspaceID]int{}}
+	d.cfg.Observer = seen
+	d.cfg.TickInterval = 2 * time.Second / maxExpiriesPerSecond // for two leases
 	for k, granted := range []int{100, 1, 100, 1} {
-		r := lease.None(engine.Prefix(k + 1))
+		r := lease.NewEmpty(engine.Prefix(k + 1))
 		for i := range granted {
 			if err := r.Grant(engine.NewBatch(), lease.ID(i+1), 1); err != nil {
 				t.Fatal(err)
 			}
 		}
-		r.Promote(h.leaseTime().Add(-time.Minute), 0)
-		h.leader.leases = append(h.leader.leases, leasesOf{r, state.KeyspaceID(k)})
+		r.Promote(d.leaseTime().Add(-time.Minute), 0)
+		d.leader.leases = append(d.leader.leases, keyspaceLeases{r, state.KeyspaceID(k)})
 	}
 	for range 10 {
-		h.expireLeases()
+		d.expireLeases()
 	}
 	if n := seen.leases; n[1] != 1 || n[3] != 1 || n[0]+n[2] != 18 || n[0] < 8 || n[2] < 8 {
 		t.Errorf("expired after ten ticks: %v", n)

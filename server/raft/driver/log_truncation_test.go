@@ -18,16 +18,16 @@ import (
 func TestLogIsBoundedInBytes(t *testing.T) {
 	const valueBytes, values = 1 << 10, 200
 	largest := func(limits LogLimits) (most int64) {
-		h := newHost(t, memdisk.New(1), 1, 1)
-		h.c.SnapshotEntries, h.retention.Limits = 1, limits
-		h.Start(&nobody{}, nil)
-		defer h.Close()
+		d := newDriver(t, memdisk.New(1), 1, 1)
+		d.cfg.SnapshotEntries, d.retention.Limits = 1, limits
+		d.Start(&noPeers{}, nil)
+		defer d.Close()
 		for i := range values {
 			c := putValue(t, fmt.Sprint(i), make([]byte, valueBytes))
-			if r, _, err := h.Propose(t.Context(), c); err != nil || r.Err != nil {
+			if r, _, err := d.Propose(t.Context(), c); err != nil || r.Err != nil {
 				t.Fatal(err, r.Err)
 			}
-			most = max(most, h.c.Log.Group(1).BytesSince(0))
+			most = max(most, d.cfg.Log.Group(1).BytesSince(0))
 		}
 		return most
 	}
@@ -54,19 +54,19 @@ func (l watchedLog) Compact(id wal.GroupID, index uint64) error {
 }
 
 // An apply that waits for a flush resumes only after the log was truncated.
-func TestApplyingWaitsForAShorterLog(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1)
-	h.c.SnapshotEntries = 1000 // no flush is due
-	h.Start(&nobody{}, nil)
+func TestApplyWaitsForTruncation(t *testing.T) {
+	d := newDriver(t, memdisk.New(1), 1, 1)
+	d.cfg.SnapshotEntries = 1000 // no flush is due
+	d.Start(&noPeers{}, nil)
 	for range 20 {
-		if r, _, err := h.Propose(t.Context(), put(t, "k")); err != nil || r.Err != nil {
+		if r, _, err := d.Propose(t.Context(), put(t, "k")); err != nil || r.Err != nil {
 			t.Fatal(err, r.Err)
 		}
 	}
-	h.Close()
-	h.retention.Limits.MaxUnflushedBytes = 1
-	flushed, shortened := h.retention.WaitForFlush(), false
-	h.c.Log = watchedLog{h.c.Log, func() {
+	d.Close()
+	d.retention.Limits.MaxUnflushedBytes = 1
+	flushed, shortened := d.retention.WaitForFlush(), false
+	d.cfg.Log = watchedLog{d.cfg.Log, func() {
 		shortened = true
 		select {
 		case <-flushed:
@@ -74,7 +74,7 @@ func TestApplyingWaitsForAShorterLog(t *testing.T) {
 		default:
 		}
 	}}
-	if err := h.flush(); err != nil || !shortened {
+	if err := d.flush(); err != nil || !shortened {
 		t.Fatalf("the log was shortened: %v, error %v", shortened, err)
 	}
 	<-flushed
@@ -82,69 +82,69 @@ func TestApplyingWaitsForAShorterLog(t *testing.T) {
 
 // At startup, a driver first truncates the entries that are durable in the engine: the previous process may
 // have run out of space between a flush and the truncation.
-func TestStartShortensTheLog(t *testing.T) {
-	d := memdisk.New(1)
-	h := newHost(t, d, 1, 1)
-	h.c.SnapshotEntries = 1000 // no flush is due
-	h.Start(&nobody{}, nil)
+func TestStartupTruncatesLog(t *testing.T) {
+	fs := memdisk.New(1)
+	d := newDriver(t, fs, 1, 1)
+	d.cfg.SnapshotEntries = 1000 // no flush is due
+	d.Start(&noPeers{}, nil)
 	for range 20 {
-		if r, _, err := h.Propose(t.Context(), put(t, "k")); err != nil || r.Err != nil {
+		if r, _, err := d.Propose(t.Context(), put(t, "k")); err != nil || r.Err != nil {
 			t.Fatal(err, r.Err)
 		}
 	}
-	h.Close()
-	durable, err := h.Machine().Flush()
-	if err := errors.Join(err, h.c.Log.(*wal.Log).Close()); err != nil {
+	d.Close()
+	durable, err := d.Machine().Flush()
+	if err := errors.Join(err, d.cfg.Log.(*wal.Log).Close()); err != nil {
 		t.Fatal(err)
 	}
-	h = newHost(t, d, 2, 1)
-	if err := h.firstTurn(); err != nil {
+	d = newDriver(t, fs, 2, 1)
+	if err := d.initialStep(); err != nil {
 		t.Fatal(err)
 	}
-	if first := h.c.Log.Group(1).FirstIndex(); first != durable-h.c.CatchUpEntries {
+	if first := d.cfg.Log.Group(1).FirstIndex(); first != durable-d.cfg.CatchUpEntries {
 		t.Errorf("the log begins at %d, and the engine holds all up to %d", first, durable)
 	}
 }
 
 // A snapshot is installed before the log is reset. In between, the log ends before the applied index and must
 // not be truncated.
-func TestLogBehindTheStateIsNotShortened(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1, 2, 3)
-	h.c.CatchUpEntries = 1
-	if keep := h.compactTo(h.c.Log.Group(1).LastIndex() + 10); keep != 0 {
+func TestLogBehindAppliedIndexIsNotTruncated(t *testing.T) {
+	d := newDriver(t, memdisk.New(1), 1, 1, 2, 3)
+	d.cfg.CatchUpEntries = 1
+	if keep := d.truncationIndex(d.cfg.Log.Group(1).LastIndex() + 10); keep != 0 {
 		t.Errorf("the log is shortened to %d, which it does not have", keep)
 	}
 }
 
 // If apply is waiting, a flush is due however little the log has grown.
-func TestFlushIsDueWhereApplyingWaits(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1)
-	h.retention.Limits.MaxUnflushedBytes = 100
-	h.retention.RecordApplied(2, []*raftpb.Entry{{Data: make([]byte, 110)}}, 1000)
-	if h.flushIsDue() {
+func TestFlushIsDueWhenApplyWaits(t *testing.T) {
+	d := newDriver(t, memdisk.New(1), 1, 1)
+	d.retention.Limits.MaxUnflushedBytes = 100
+	d.retention.RecordApplied(2, []*raftpb.Entry{{Data: make([]byte, 110)}}, 1000)
+	if d.isFlushDue() {
 		t.Error("a flush is due although nobody waits")
 	}
-	if h.retention.WaitForFlush() == nil || !h.flushIsDue() {
+	if d.retention.WaitForFlush() == nil || !d.isFlushDue() {
 		t.Error("applying waits for a flush that is not due")
 	}
 }
 
 // An idle member flushes sooner than a busy one, so that a restart after a crash has little to replay.
-func TestAQuietMemberFlushesEarlier(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1)
-	u, now := &h.retention, time.Now()
+func TestIdleMemberFlushesEarlier(t *testing.T) {
+	d := newDriver(t, memdisk.New(1), 1, 1)
+	u, now := &d.retention, time.Now()
 	u.Limits.MaxUnflushedBytes = 1 // however little the log has grown
 	apply := func(bytes int64) { u.RecordApplied(2, []*raftpb.Entry{{Data: make([]byte, bytes)}}, 1000) }
 	apply(u.Limits.FlushBytes / retention.IdleFlushDivisor)
-	if u.Tick(now) || h.flushIsDue() {
+	if u.Tick(now) || d.isFlushDue() {
 		t.Error("a busy member does not wait for more")
 	}
 	apply(retention.IdleBytes / 2)
-	if !u.Tick(now.Add(retention.IdleInterval)) || !h.flushIsDue() {
+	if !u.Tick(now.Add(retention.IdleInterval)) || !d.isFlushDue() {
 		t.Error("a quiet member waits for more")
 	}
-	h.images.next = h.c.Runtime.Now().Add(time.Minute)
-	if h.flushIsDue() {
+	d.checkpoints.notBefore = d.cfg.Runtime.Now().Add(time.Minute)
+	if d.isFlushDue() {
 		t.Error("it does not wait until it may write an image")
 	}
 	u.RecordFlush(2, u.FlushState(1000).UnflushedBytes)

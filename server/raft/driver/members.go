@@ -14,7 +14,7 @@ import (
 
 const (
 	// minHealthyDuration is how long a member must have been connected to count as healthy.
-	healthyFor = 5 * time.Second
+	minHealthyDuration = 5 * time.Second
 	// learnerWait is how long a promotion waits for a connected learner to catch up, and
 	// learnerPollInterval how often it checks the learner's progress.
 	learnerWait         = time.Second
@@ -23,19 +23,19 @@ const (
 
 // ChangeMembers has the leader validate and propose a membership change. It returns the new member list once
 // this member has applied the change.
-func (h *Host) ChangeMembers(ctx context.Context, c state.MemberChange) ([]state.Member, error) {
+func (d *Driver) ChangeMembers(ctx context.Context, c state.MemberChange) ([]state.Member, error) {
 	body, err := json.Marshal(c)
 	if err != nil {
 		return nil, err
 	}
-	a, err := h.onLeader(ctx, callChange, body)
+	a, err := d.callLeader(ctx, callMemberChange, body)
 	if err != nil {
-		return h.refusedChange(ctx, c, a, err)
+		return d.resolveRejectedChange(ctx, c, a, err)
 	}
 	// The leader has applied the change, but the client may query this member next. ReadBarrier would not
 	// work here: it needs a quorum, which the new membership may not have yet, for example when the second
 	// member of a cluster has not been started.
-	if err := h.awaitApplied(ctx, a.Index); err != nil && !h.machine.Load().Removed(h.c.ID) {
+	if err := d.awaitApplied(ctx, a.Index); err != nil && !d.machine.Load().Removed(d.cfg.ID) {
 		return nil, err
 	}
 	return a.Members, nil
@@ -44,73 +44,73 @@ func (h *Host) ChangeMembers(ctx context.Context, c state.MemberChange) ([]state
 // resolveRejectedChange handles a membership change that the leader rejected. If the request was retried, the
 // first leader may have applied the change without responding, and the second leader rejected it as a
 // duplicate. That counts as success.
-func (h *Host) refusedChange(ctx context.Context, c state.MemberChange, a callAnswer, err error) ([]state.Member, error) {
-	if !a.Repeated || h.ReadBarrier(ctx) != nil || !membership.IsApplied(h.machine.Load(), c) {
+func (d *Driver) resolveRejectedChange(ctx context.Context, c state.MemberChange, a callResponse, err error) ([]state.Member, error) {
+	if !a.Retried || d.ReadBarrier(ctx) != nil || !membership.IsApplied(d.machine.Load(), c) {
 		return nil, err
 	}
-	return h.machine.Load().Members(), nil
+	return d.machine.Load().Members(), nil
 }
 
 // changeMembers performs a membership change on the leader, one at a time. A leader that is to be removed
 // transfers leadership first. Otherwise it might hold entries that no other member has, and the remaining
 // voter of a two-voter cluster could not be elected.
-func (h *Host) changeMembers(ctx context.Context, c state.MemberChange) (answer callAnswer, err error) {
+func (d *Driver) changeMembers(ctx context.Context, c state.MemberChange) (response callResponse, err error) {
 	if c.Kind == state.Promote {
-		defer func() { h.c.Observer.Promoted(err) }()
-		h.awaitLearner(ctx, c.Member.ID)
+		defer func() { d.cfg.Observer.Promoted(err) }()
+		d.awaitLearner(ctx, c.Member.ID)
 	}
-	h.changing.Lock()
-	defer h.changing.Unlock()
+	d.memberChangeMu.Lock()
+	defer d.memberChangeMu.Unlock()
 	if c.Kind == state.AddLearner {
-		c.MaxLearners = h.c.MaxLearners
+		c.MaxLearners = d.cfg.MaxLearners
 	}
-	if err := h.checkChange(ctx, c); err != nil {
-		return callAnswer{}, err
+	if err := d.checkChange(ctx, c); err != nil {
+		return callResponse{}, err
 	}
 	if c.Kind == state.Promote {
-		if err := h.readyInOthers(ctx, c.Member.ID); err != nil {
-			return callAnswer{}, err
+		if err := d.checkLearnerInOtherGroups(ctx, c.Member.ID); err != nil {
+			return callResponse{}, err
 		}
 	}
-	if c.Kind == state.Remove && c.Member.ID == h.c.ID {
-		if err := h.HandOver(ctx); err != nil {
-			return callAnswer{}, err
+	if c.Kind == state.Remove && c.Member.ID == d.cfg.ID {
+		if err := d.TransferLeadership(ctx); err != nil {
+			return callResponse{}, err
 		}
-		if !h.Status().IsLeader() {
-			return callAnswer{}, membership.ErrLeadershipLost
+		if !d.Status().IsLeader() {
+			return callResponse{}, membership.ErrLeadershipLost
 		}
-		if len(h.machine.Load().Groups()) > 0 { // with multiple groups, a leader cannot remove itself
-			return callAnswer{}, replica.ErrUnhealthy
+		if len(d.machine.Load().Groups()) > 0 { // with multiple groups, a leader cannot remove itself
+			return callResponse{}, replica.ErrUnhealthy
 		}
 	}
-	if c.Kind == state.Remove && len(h.machine.Load().Groups()) > 0 {
-		return h.removeFromAll(ctx, c.Member.ID)
+	if c.Kind == state.Remove && len(d.machine.Load().Groups()) > 0 {
+		return d.removeFromAllGroups(ctx, c.Member.ID)
 	}
-	w, err := h.replica.Proposals.AddChange(c)
+	w, err := d.replica.Proposals.AddChange(c)
 	if err != nil {
-		return callAnswer{}, err
+		return callResponse{}, err
 	}
-	r, err := h.await(ctx, w)
+	r, err := d.awaitProposal(ctx, w)
 	if err != nil {
-		return callAnswer{}, err
+		return callResponse{}, err
 	}
 	if errors.Is(r.Change.Err, state.ErrNotLeaving) {
-		return h.removeFromAll(ctx, c.Member.ID)
+		return d.removeFromAllGroups(ctx, c.Member.ID)
 	}
 	if r.Change.Err != nil {
-		return callAnswer{}, r.Change.Err
+		return callResponse{}, r.Change.Err
 	}
-	return callAnswer{Members: h.machine.Load().Members(), Index: r.Index}, nil
+	return callResponse{Members: d.machine.Load().Members(), Index: r.Index}, nil
 }
 
 // awaitLearner gives a connected learner up to learnerWait to catch up. A learner applies committed entries
 // while it is still syncing them to its WAL, so it can report that it is ready before the leader has its
 // acknowledgment. In a short log, one such entry is more lag than membership.CheckLearnerReady allows.
-func (h *Host) awaitLearner(ctx context.Context, id uint64) {
+func (d *Driver) awaitLearner(ctx context.Context, id uint64) {
 	ctx, cancel := context.WithTimeout(ctx, learnerWait)
 	defer cancel()
-	for errors.Is(membership.CheckLearnerReady(h.replica.Status(), id), replica.ErrLearnerNotReady) && !h.peers.Connected(id).IsZero() {
-		if h.pause(ctx, learnerPollInterval) != nil {
+	for errors.Is(membership.CheckLearnerReady(d.replica.Status(), id), replica.ErrLearnerNotReady) && !d.peers.Connected(id).IsZero() {
+		if d.sleep(ctx, learnerPollInterval) != nil {
 			return
 		}
 	}
@@ -118,17 +118,17 @@ func (h *Host) awaitLearner(ctx context.Context, id uint64) {
 
 // checkLearnerInOtherGroups returns an error unless the learner has caught up in all groups other than the
 // first.
-func (h *Host) readyInOthers(ctx context.Context, learner uint64) error {
+func (d *Driver) checkLearnerInOtherGroups(ctx context.Context, learner uint64) error {
 	body, err := json.Marshal(learner)
 	if err != nil {
 		return err
 	}
-	for _, o := range h.c.Groups.others() {
+	for _, o := range d.cfg.Groups.others() {
 		if o.leaderless.Load() {
-			return fmt.Errorf("group %d has no leader: %w", o.c.Group, replica.ErrLearnerNotReady)
+			return fmt.Errorf("group %d has no leader: %w", o.cfg.Group, replica.ErrLearnerNotReady)
 		}
-		if _, err := o.onLeader(ctx, callReady, body); err != nil {
-			return fmt.Errorf("group %d: %w", o.c.Group, err)
+		if _, err := o.callLeader(ctx, callLearnerReady, body); err != nil {
+			return fmt.Errorf("group %d: %w", o.cfg.Group, err)
 		}
 	}
 	return nil
@@ -136,17 +136,17 @@ func (h *Host) readyInOthers(ctx context.Context, learner uint64) error {
 
 // removeFromAllGroups marks a member as leaving, and waits until all groups have removed it. If this member
 // stops in the meantime, the next leader completes the removal.
-func (h *Host) removeFromAll(ctx context.Context, id uint64) (callAnswer, error) {
-	if err := h.do(ctx, state.LeaveMember(id)); err != nil {
-		return callAnswer{}, err
+func (d *Driver) removeFromAllGroups(ctx context.Context, id uint64) (callResponse, error) {
+	if err := d.execute(ctx, state.LeaveMember(id)); err != nil {
+		return callResponse{}, err
 	}
 	for {
-		if m := h.machine.Load(); m.Removed(id) {
+		if m := d.machine.Load(); m.Removed(id) {
 			index, _ := m.Applied()
-			return callAnswer{Members: m.Members(), Index: index}, nil
+			return callResponse{Members: m.Members(), Index: index}, nil
 		}
-		if err := h.pause(ctx, h.c.TickInterval); err != nil {
-			return callAnswer{}, err
+		if err := d.sleep(ctx, d.cfg.TickInterval); err != nil {
+			return callResponse{}, err
 		}
 	}
 }
@@ -156,23 +156,23 @@ func (h *Host) removeFromAll(ctx context.Context, id uint64) (callAnswer, error)
 //
 // If the current state already rejects the change, the wait is limited to an election timeout. Without a
 // quorum ReadBarrier never succeeds, and the rejection is more useful to the client than a timeout.
-func (h *Host) checkChange(ctx context.Context, c state.MemberChange) error {
+func (d *Driver) checkChange(ctx context.Context, c state.MemberChange) error {
 	check := func() error {
-		m := h.machine.Load()
+		m := d.machine.Load()
 		if err := m.CheckChange(c); err != nil {
 			return err
 		}
-		return h.checkQuorum(m, c)
+		return d.checkQuorum(m, c)
 	}
-	refusal := check()
-	if refusal != nil {
+	rejection := check()
+	if rejection != nil {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, h.c.TickInterval*time.Duration(h.c.ElectionTicks))
+		ctx, cancel = context.WithTimeout(ctx, d.cfg.TickInterval*time.Duration(d.cfg.ElectionTicks))
 		defer cancel()
 	}
-	switch err := h.ReadBarrier(ctx); {
-	case err != nil && refusal != nil:
-		return refusal
+	switch err := d.ReadBarrier(ctx); {
+	case err != nil && rejection != nil:
+		return rejection
 	case err != nil:
 		return err
 	}
@@ -181,32 +181,32 @@ func (h *Host) checkChange(ctx context.Context, c state.MemberChange) error {
 
 // checkQuorum rejects the promotion of a learner that has not caught up. With StrictReconfigCheck, it also
 // rejects a change for which too few members are started or healthy.
-func (h *Host) checkQuorum(m *state.Machine, c state.MemberChange) error {
+func (d *Driver) checkQuorum(m *state.Machine, c state.MemberChange) error {
 	if c.Kind == state.Promote {
-		if err := membership.CheckLearnerReady(h.replica.Status(), c.Member.ID); err != nil {
+		if err := membership.CheckLearnerReady(d.replica.Status(), c.Member.ID); err != nil {
 			return err
 		}
 	}
-	if !h.c.StrictReconfigCheck {
+	if !d.cfg.StrictReconfigCheck {
 		return nil
 	}
 	var voters []membership.Voter
 	for _, v := range m.Members() {
 		if !v.Learner {
-			voters = append(voters, h.voter(v))
+			voters = append(voters, d.describeVoter(v))
 		}
 	}
 	return membership.CheckStrictReconfig(c.Kind, c.Member.ID, voters)
 }
 
-func (h *Host) voter(m state.Member) membership.Voter {
+func (d *Driver) describeVoter(m state.Member) membership.Voter {
 	v := membership.Voter{ID: m.ID, Started: m.Name != ""}
-	if m.ID == h.c.ID {
+	if m.ID == d.cfg.ID {
 		v.Connected, v.Healthy = true, true
 		return v
 	}
-	since := h.peers.Connected(m.ID)
+	since := d.peers.Connected(m.ID)
 	v.Connected = !since.IsZero()
-	v.Healthy = v.Connected && time.Since(since) >= healthyFor
+	v.Healthy = v.Connected && time.Since(since) >= minHealthyDuration
 	return v
 }

@@ -17,32 +17,32 @@ import (
 )
 
 // acknowledgingPeers is a transport whose peers acknowledge everything, but do not count as connected.
-type agreeing struct {
-	nobody
-	to *Host
+type acknowledgingPeers struct {
+	noPeers
+	to *Driver
 }
 
-func (a *agreeing) Send(messages []*raftpb.Message) {
+func (a *acknowledgingPeers) Send(messages []*raftpb.Message) {
 	for _, m := range messages {
-		a.to.Receive(agree(m))
+		a.to.Receive(acknowledge(m))
 	}
 }
 
 // With multiple groups, a leader is not marked as leaving while it has no transfer candidate. The other voter
 // may be leaving too, and then no member could lead either removal.
 func TestLeaderWithoutSuccessorStays(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1, 2)
-	h.Start(&agreeing{to: h}, nil)
-	defer h.Close()
+	d := newDriver(t, memdisk.New(1), 1, 1, 2)
+	d.Start(&acknowledgingPeers{to: d}, nil)
+	defer d.Close()
 	for _, c := range []state.Command{state.RaiseLevel(state.NewestLevel, []uint64{1, 2}), state.AddGroup(2)} {
-		if err := h.do(t.Context(), c); err != nil {
+		if err := d.execute(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	_, err := h.ChangeMembers(ctx, membership.Removal(1))
-	if leaving := h.Machine().Leaving(); !errors.Is(err, replica.ErrUnhealthy) || len(leaving) > 0 {
+	_, err := d.ChangeMembers(ctx, membership.Removal(1))
+	if leaving := d.Machine().Leaving(); !errors.Is(err, replica.ErrUnhealthy) || len(leaving) > 0 {
 		t.Errorf("the removal ended with %v, and %v are leaving; want %v, and nobody", err, leaving, replica.ErrUnhealthy)
 	}
 }
@@ -50,7 +50,7 @@ func TestLeaderWithoutSuccessorStays(t *testing.T) {
 // slowLearner is a connected peer whose acknowledgments stall until the leader has checked its
 // connection stalledChecks times.
 type slowLearner struct {
-	agreeing
+	acknowledgingPeers
 	stalledChecks atomic.Int64
 }
 
@@ -61,27 +61,27 @@ func (l *slowLearner) Connected(uint64) time.Time {
 
 func (l *slowLearner) Send(messages []*raftpb.Message) {
 	if l.stalledChecks.Load() <= 0 {
-		l.agreeing.Send(messages)
+		l.acknowledgingPeers.Send(messages)
 	}
 }
 
 // A promotion waits for a learner whose acknowledgment is in flight, but not for one that stays behind.
 func TestPromotionWaitsForLearner(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1)
-	peer := &slowLearner{agreeing: agreeing{to: h}}
+	d := newDriver(t, memdisk.New(1), 1, 1)
+	peer := &slowLearner{acknowledgingPeers: acknowledgingPeers{to: d}}
 	peer.stalledChecks.Store(math.MaxInt64)
-	h.Start(peer, nil)
-	defer h.Close()
+	d.Start(peer, nil)
+	defer d.Close()
 	learner := state.Member{ID: 2, PeerURLs: []string{"http://h:2"}}
-	if _, err := h.ChangeMembers(t.Context(), state.MemberChange{Kind: state.AddLearner, Member: learner}); err != nil {
+	if _, err := d.ChangeMembers(t.Context(), state.MemberChange{Kind: state.AddLearner, Member: learner}); err != nil {
 		t.Fatal(err)
 	}
 	promote := state.MemberChange{Kind: state.Promote, Member: learner}
-	if _, err := h.ChangeMembers(t.Context(), promote); !errors.Is(err, replica.ErrLearnerNotReady) {
+	if _, err := d.ChangeMembers(t.Context(), promote); !errors.Is(err, replica.ErrLearnerNotReady) {
 		t.Errorf("promoting a learner that stays behind: %v", err)
 	}
 	peer.stalledChecks.Store(3)
-	if _, err := h.ChangeMembers(t.Context(), promote); err != nil {
+	if _, err := d.ChangeMembers(t.Context(), promote); err != nil {
 		t.Errorf("promoting a learner that is about to catch up: %v", err)
 	}
 }

@@ -16,9 +16,9 @@ type Observer interface {
 	// Applied is called after a batch of committed entries was applied and published.
 	Applied(took time.Duration)
 	// CompactionStep is called after a compaction step removed rows. No entries were applied during pause.
-	Swept(pause time.Duration, rows uint64)
+	CompactionStep(pause time.Duration, rows uint64)
 	// CompactionFinished is called after a compaction removed its last row.
-	SweepEnded(took time.Duration)
+	CompactionFinished(took time.Duration)
 	// Flushed is called after an engine flush and the log truncation that follows it. sync is the duration of
 	// the flush alone.
 	Flushed(sync, total time.Duration)
@@ -29,22 +29,22 @@ type Observer interface {
 	Promoted(err error)
 	// LeasesExpired is called when this member, as the leader of term, proposes the revocation of a
 	// keyspace's expired leases.
-	Expiring(in state.KeyspaceID, term uint64, leases []lease.ID)
+	LeasesExpired(keyspace state.KeyspaceID, term uint64, leases []lease.ID)
 }
 
 // NopObserver is an Observer that does nothing. Embed it to implement only some of the methods.
-type Unobserved struct{}
+type NopObserver struct{}
 
-func (Unobserved) Applied(time.Duration)                         {}
-func (Unobserved) Swept(time.Duration, uint64)                   {}
-func (Unobserved) SweepEnded(time.Duration)                      {}
-func (Unobserved) Flushed(time.Duration, time.Duration)          {}
-func (Unobserved) SnapshotStored(time.Duration, time.Duration)   {}
-func (Unobserved) Promoted(error)                                {}
-func (Unobserved) Expiring(state.KeyspaceID, uint64, []lease.ID) {}
+func (NopObserver) Applied(time.Duration)                              {}
+func (NopObserver) CompactionStep(time.Duration, uint64)               {}
+func (NopObserver) CompactionFinished(time.Duration)                   {}
+func (NopObserver) Flushed(time.Duration, time.Duration)               {}
+func (NopObserver) SnapshotStored(time.Duration, time.Duration)        {}
+func (NopObserver) Promoted(error)                                     {}
+func (NopObserver) LeasesExpired(state.KeyspaceID, uint64, []lease.ID) {}
 
 // Stats holds the driver's counters since the member started.
-type Counts struct {
+type Stats struct {
 	// SlowApplies counts the applies that took longer than Config.SlowApplyThreshold.
 	SlowApplies uint64
 	// LateHeartbeats counts the heartbeats that this member sent late as the leader.
@@ -53,7 +53,7 @@ type Counts struct {
 	// the linearizable reads that timed out or were canceled.
 	SlowReads, FailedReads uint64
 	// InstallingSnapshot is set while a received snapshot is being installed.
-	Installing bool
+	InstallingSnapshot bool
 }
 
 // counters holds the live values behind Stats.
@@ -63,28 +63,28 @@ type counters struct {
 }
 
 // Stats returns the current counters.
-func (h *Host) Counts() Counts {
-	return Counts{
-		SlowApplies: h.counters.slowApplies.Load(), LateHeartbeats: h.counters.lateHeartbeats.Load(),
-		FailedReads: h.counters.failedReads.Load(),
-		SlowReads:   h.replica.Reads.Slow(), Installing: h.counters.installing.Load(),
+func (d *Driver) Stats() Stats {
+	return Stats{
+		SlowApplies: d.counters.slowApplies.Load(), LateHeartbeats: d.counters.lateHeartbeats.Load(),
+		FailedReads: d.counters.failedReads.Load(),
+		SlowReads:   d.replica.Reads.Retries(), InstallingSnapshot: d.counters.installing.Load(),
 	}
 }
 
 // heartbeatMonitor detects heartbeats that a leader sends late because a slow disk or CPU starvation delayed
 // the raft goroutine, which owns it.
-type heartbeatClock struct {
+type heartbeatMonitor struct {
 	interval time.Duration
 	last     time.Time
 }
 
 // check is called on every tick, which is when a leader sends heartbeats, and reports whether and by how much
 // the tick is late. A follower's ticks are never late.
-func (c *heartbeatClock) late(now time.Time, leads bool) (by time.Duration, late bool) {
+func (c *heartbeatMonitor) check(now time.Time, isLeader bool) (delay time.Duration, late bool) {
 	since := now.Sub(c.last)
 	first := c.last.IsZero()
 	c.last = now
-	if !leads {
+	if !isLeader {
 		c.last = time.Time{}
 		return 0, false
 	}
@@ -92,39 +92,39 @@ func (c *heartbeatClock) late(now time.Time, leads bool) (by time.Duration, late
 }
 
 // compactionTimer measures the duration of compactions. It is owned by the apply goroutine.
-type sweepClock struct {
-	o      Observer
-	logger *slog.Logger
-	begun  time.Time
+type compactionTimer struct {
+	observer  Observer
+	logger    *slog.Logger
+	startedAt time.Time
 }
 
 // step records a compaction step, given its start time, whether more steps follow, and the totals before and
 // after it.
-func (c *sweepClock) step(begin time.Time, more bool, before, after state.Swept) {
-	if c.begun.IsZero() {
-		c.begun = begin
+func (c *compactionTimer) step(begin time.Time, more bool, before, after state.SweepStats) {
+	if c.startedAt.IsZero() {
+		c.startedAt = begin
 	}
 	if rows := after.Rows - before.Rows; rows > 0 {
-		c.o.Swept(time.Since(begin), rows)
+		c.observer.CompactionStep(time.Since(begin), rows)
 	}
 	if after.Sweeps > before.Sweeps {
-		took := time.Since(c.begun)
-		c.o.SweepEnded(took)
+		took := time.Since(c.startedAt)
+		c.observer.CompactionFinished(took)
 		c.logger.Info("finished scheduled compaction", "took", took.String())
-		c.begun = begin
+		c.startedAt = begin
 	}
 	if !more {
-		c.begun = time.Time{}
+		c.startedAt = time.Time{}
 	}
 }
 
 // flushTimingEngine wraps an engine and measures the duration of its last Flush.
-type timedFlush struct {
+type flushTimingEngine struct {
 	engine.Engine
 	took time.Duration
 }
 
-func (t *timedFlush) Flush() error {
+func (t *flushTimingEngine) Flush() error {
 	begin := time.Now()
 	err := t.Engine.Flush()
 	t.took = time.Since(begin)

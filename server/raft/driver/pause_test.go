@@ -11,30 +11,30 @@ import (
 )
 
 // manualClock is a clock that a test sets.
-type movedClock struct {
+type manualClock struct {
 	systemRuntime
 	now time.Time
 }
 
-func (c *movedClock) Now() time.Time { return c.now }
+func (c *manualClock) Now() time.Time { return c.now }
 
 // A process that was paused for long drops the proposals that it received before the pause,
 // because their clients have given up. It accepts new ones.
 func TestNoOldProposalsAfterAPause(t *testing.T) {
-	h, clock := newHost(t, memdisk.New(1), 1, 1, 2, 3), &movedClock{now: time.Now()}
-	h.c.Runtime = clock
-	a := &answers{sent: make(chan *raftpb.Message, 1000)}
-	m, err := h.StartManually(a, nil)
+	d, clock := newDriver(t, memdisk.New(1), 1, 1, 2, 3), &manualClock{now: time.Now()}
+	d.cfg.Runtime = clock
+	a := &capturingPeers{sent: make(chan *raftpb.Message, 1000)}
+	m, err := d.StartManually(a, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	receive := func(kind raftpb.MessageType, from, term uint64, entries ...*raftpb.Entry) {
-		h.Receive(&raftpb.Message{Type: kind.Enum(), From: &from, To: proto.Uint64(1), Term: &term, Entries: entries})
+		d.Receive(&raftpb.Message{Type: kind.Enum(), From: &from, To: proto.Uint64(1), Term: &term, Entries: entries})
 	}
 	// turn runs one step, and returns the entries that were forwarded.
 	turn := func() (data string) {
 		t.Helper()
-		if err := m.RaftTurn(false); err != nil {
+		if err := m.StepRaft(false); err != nil {
 			t.Fatal(err)
 		}
 		for len(a.sent) > 0 {
@@ -49,12 +49,12 @@ func TestNoOldProposalsAfterAPause(t *testing.T) {
 	for _, c := range []struct {
 		data, want string
 		later      time.Duration
-	}{{"a", "a", h.c.TickInterval}, {"b", "", time.Minute}, {"c", "c", h.c.TickInterval}} {
+	}{{"a", "a", d.cfg.TickInterval}, {"b", "", time.Minute}, {"c", "c", d.cfg.TickInterval}} {
 		receive(raftpb.MsgProp, 3, 0, &raftpb.Entry{Data: []byte(c.data)})
 		clock.now = clock.now.Add(c.later)
 		if got := turn(); got != c.want {
 			t.Errorf("%s after a proposal, %q is passed on, want %q", c.later, got, c.want)
 		}
 	}
-	h.Close()
+	d.Close()
 }

@@ -55,10 +55,10 @@ type inbox struct {
 	calls []func(*replica.Replica) error
 	// exited lists the peers whose process has exited. It is handled after messages, which may include the
 	// last ones from those peers.
-	ended []uint64
+	exited []uint64
 }
 
-func (b *inbox) message(m *raftpb.Message) {
+func (b *inbox) addMessage(m *raftpb.Message) {
 	b.mu.Lock()
 	if len(b.messages) < maxInboxMessages {
 		b.messages = append(b.messages, m)
@@ -67,24 +67,24 @@ func (b *inbox) message(m *raftpb.Message) {
 	signal(b.wake)
 }
 
-func (b *inbox) do(f func(*replica.Replica) error) {
+func (b *inbox) schedule(f func(*replica.Replica) error) {
 	b.mu.Lock()
 	b.calls = append(b.calls, f)
 	b.mu.Unlock()
 	signal(b.wake)
 }
 
-func (b *inbox) processEnded(peer uint64) {
+func (b *inbox) addExited(peer uint64) {
 	b.mu.Lock()
-	b.ended = append(b.ended, peer)
+	b.exited = append(b.exited, peer)
 	b.mu.Unlock()
 	signal(b.wake)
 }
 
-func (b *inbox) take() (messages []*raftpb.Message, calls []func(*replica.Replica) error, ended []uint64) {
+func (b *inbox) take() (messages []*raftpb.Message, calls []func(*replica.Replica) error, exited []uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	messages, calls, ended = b.messages, b.calls, b.ended
-	b.messages, b.calls, b.ended = nil, nil, nil
-	return messages, calls, ended
+	messages, calls, exited = b.messages, b.calls, b.exited
+	b.messages, b.calls, b.exited = nil, nil, nil
+	return messages, calls, exited
 }

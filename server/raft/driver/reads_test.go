@@ -17,23 +17,23 @@ import (
 )
 
 // stallingReadsOpener opens engines whose scans can be stalled.
-type hangingReads struct {
+type stallingReadsOpener struct {
 	engine.Opener
 	hang atomic.Bool
 	goOn chan struct{}
 }
 
-func (h *hangingReads) Open(dir string) (engine.Engine, error) {
+func (h *stallingReadsOpener) Open(dir string) (engine.Engine, error) {
 	e, err := h.Opener.Open(dir)
-	return hangingEngine{e, h}, err
+	return stallingEngine{e, h}, err
 }
 
-type hangingEngine struct {
+type stallingEngine struct {
 	engine.Engine
-	reads *hangingReads
+	reads *stallingReadsOpener
 }
 
-func (e hangingEngine) ScanStep(s engine.Space, from, to []byte, maxRows int, fn func(key, value []byte) error) ([]byte, error) {
+func (e stallingEngine) ScanStep(s engine.Space, from, to []byte, maxRows int, fn func(key, value []byte) error) ([]byte, error) {
 	if e.reads.hang.Load() {
 		<-e.reads.goOn
 	}
@@ -42,38 +42,38 @@ func (e hangingEngine) ScanStep(s engine.Space, from, to []byte, maxRows int, fn
 
 // Writes do not wait for the scans that precede the removal of rows.
 func TestPutsWhileReadsHang(t *testing.T) {
-	for name, remove := range map[string]func(h *Host) state.Command{
-		"compaction": func(*Host) state.Command {
+	for name, remove := range map[string]func(d *Driver) state.Command{
+		"compaction": func(*Driver) state.Command {
 			body, err := proto.Marshal(&pb.CompactionRequest{Revision: 3})
 			if err != nil {
 				t.Fatal(err)
 			}
 			return state.Command{Kind: state.KindCompact, Body: body}
 		},
-		"deleted keyspace": func(h *Host) state.Command { return state.DeleteKeyspace(h.Machine().Find("one").ID()) },
+		"deleted keyspace": func(d *Driver) state.Command { return state.DeleteKeyspace(d.Machine().Find("one").ID()) },
 	} {
 		t.Run(name, func(t *testing.T) { testPutsWhileReadsHang(t, remove) })
 	}
 }
 
-func testPutsWhileReadsHang(t *testing.T, remove func(h *Host) state.Command) {
-	d := memdisk.New(1)
-	reads := &hangingReads{Opener: memory.Opener{FS: d}, goOn: make(chan struct{})}
+func testPutsWhileReadsHang(t *testing.T, remove func(d *Driver) state.Command) {
+	fs := memdisk.New(1)
+	reads := &stallingReadsOpener{Opener: memory.Opener{FS: fs}, goOn: make(chan struct{})}
 	goOn := sync.OnceFunc(func() { close(reads.goOn) })
-	h := newHostWith(t, reads, d, 1, 1)
-	h.Start(&nobody{}, nil)
-	defer h.Close()
+	d := newDriverWithEngine(t, reads, fs, 1, 1)
+	d.Start(&noPeers{}, nil)
+	defer d.Close()
 	defer goOn()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	do := func(c state.Command) {
 		t.Helper()
-		if err := h.do(ctx, c); err != nil {
+		if err := d.execute(ctx, c); err != nil {
 			t.Fatal(err)
 		}
 	}
 	do(state.CreateKeyspace("one", state.KeyspaceSettings{}, false))
-	for _, k := range []state.KeyspaceID{state.DefaultKeyspace, h.Machine().Find("one").ID()} {
+	for _, k := range []state.KeyspaceID{state.DefaultKeyspace, d.Machine().Find("one").ID()} {
 		for range 10 {
 			c := put(t, "k")
 			c.Keyspace = k
@@ -82,7 +82,7 @@ func testPutsWhileReadsHang(t *testing.T, remove func(h *Host) state.Command) {
 	}
 	rows := func() (n int) {
 		t.Helper()
-		err := h.Machine().Options().Engine.Scan(engine.Revisions, nil, nil, func(_, _ []byte) (bool, error) { n++; return true, nil })
+		err := d.Machine().Options().Engine.Scan(engine.Revisions, nil, nil, func(_, _ []byte) (bool, error) { n++; return true, nil })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -90,10 +90,10 @@ func testPutsWhileReadsHang(t *testing.T, remove func(h *Host) state.Command) {
 	}
 	before := rows()
 	reads.hang.Store(true)
-	do(remove(h))
+	do(remove(d))
 	for range 10 {
 		do(put(t, "k"))
-		time.Sleep(2 * compactPause)
+		time.Sleep(2 * compactionPause)
 	}
 	if n := rows(); n != before+10 {
 		t.Errorf("there are %d rows, want the %d from before and 10", n, before)

@@ -13,29 +13,29 @@ import (
 )
 
 // Machine returns the current state machine. Installing a snapshot replaces it.
-func (h *Host) Machine() *state.Machine { return h.machine.Load() }
+func (d *Driver) Machine() *state.Machine { return d.machine.Load() }
 
 // Hub returns the watch hub of the default keyspace.
-func (h *Host) Hub() *watch.Hub { return h.c.Hub }
+func (d *Driver) Hub() *watch.Hub { return d.cfg.Hub }
 
 // Status returns this member's view of the group.
-func (h *Host) Status() replica.Status {
-	s := h.replica.Status()
-	m := h.machine.Load()
+func (d *Driver) Status() replica.Status {
+	s := d.replica.Status()
+	m := d.machine.Load()
 	s.Applied, _ = m.Applied()
 	s.Committed = max(s.Committed, s.Applied)
 	// Use the state machine, because the replica may not know of a snapshot that was just installed.
-	s.Learner = m.IsLearner(h.c.ID)
-	s.Pending, _ = h.replica.Proposals.Counts()
+	s.Learner = m.IsLearner(d.cfg.ID)
+	s.Pending, _ = d.replica.Proposals.Counts()
 	return s
 }
 
 // LastLogPosition returns the index and term of the last entry in this member's Raft log. After quorum loss,
 // the member with the highest term, then index, has every committed entry that any surviving member has.
-func (h *Host) LogEnd() (index, term uint64) {
+func (d *Driver) LastLogPosition() (index, term uint64) {
 	for {
-		index = h.log.LastIndex()
-		if term, err := h.log.Term(index); err == nil {
+		index = d.log.LastIndex()
+		if term, err := d.log.Term(index); err == nil {
 			return index, term
 		} // the log was truncated or compacted between the two calls
 	}
@@ -43,69 +43,69 @@ func (h *Host) LogEnd() (index, term uint64) {
 
 // Propose proposes a command and waits until this member has applied it. It returns the result and the term
 // of the entry.
-func (h *Host) Propose(ctx context.Context, c state.Command) (state.Result, uint64, error) {
-	w, err := h.replica.Proposals.Add(c)
+func (d *Driver) Propose(ctx context.Context, c state.Command) (state.Result, uint64, error) {
+	w, err := d.replica.Proposals.Add(c)
 	if err != nil {
 		return state.Result{}, 0, err
 	}
-	r, err := h.await(ctx, w)
+	r, err := d.awaitProposal(ctx, w)
 	return r.Result, r.Term, err
 }
 
 // ProposeAsync is like Propose, but returns immediately and delivers the outcome to receiver. The caller
 // allocates w, and can call w.Cancel to stop waiting, which corresponds to canceling the context of Propose.
-func (h *Host) ProposeThen(w *replica.Waiter, c state.Command, receiver replica.Receiver) error {
-	if err := h.replica.Proposals.AddThen(w, c, receiver); err != nil {
+func (d *Driver) ProposeAsync(w *replica.Waiter, c state.Command, receiver replica.Receiver) error {
+	if err := d.replica.Proposals.AddAsync(w, c, receiver); err != nil {
 		return err
 	}
-	signal(h.inbox.wake)
-	h.watchOverdue()
+	signal(d.inbox.wake)
+	d.armProposalTimer()
 	return nil
 }
 
-func (h *Host) await(ctx context.Context, w *replica.Waiter) (replica.Reply, error) {
-	signal(h.inbox.wake)
-	timeout := newTimer(h.c.RequestTimeout)
-	defer freeTimer(timeout)
+func (d *Driver) awaitProposal(ctx context.Context, w *replica.Waiter) (replica.Reply, error) {
+	signal(d.inbox.wake)
+	timeout := acquireTimer(d.cfg.RequestTimeout)
+	defer releaseTimer(timeout)
 	select {
 	case r := <-w.Done():
 		return r, r.Err
 	case <-ctx.Done():
-		h.replica.Proposals.Forget(w)
+		d.replica.Proposals.Abandon(w)
 		return replica.Reply{}, ctx.Err()
 	case <-timeout.C:
-		h.replica.Proposals.Forget(w)
-		return replica.Reply{}, h.timeoutError()
+		d.replica.Proposals.Abandon(w)
+		return replica.Reply{}, d.timeoutError()
 	}
 }
 
 // timerPool avoids allocating a timer for every request.
-var timers = sync.Pool{New: func() any {
+var timerPool = sync.Pool{New: func() any {
 	t := time.NewTimer(time.Hour)
 	t.Stop()
 	return t
 }}
 
-func newTimer(d time.Duration) *time.Timer {
-	t := timers.Get().(*time.Timer)
+func acquireTimer(d time.Duration) *time.Timer {
+	t := timerPool.Get().(*time.Timer)
 	t.Reset(d)
 	return t
 }
 
 // releaseTimer stops a timer, which also discards an unreceived tick, and returns it to the pool.
-func freeTimer(t *time.Timer) {
+func releaseTimer(t *time.Timer) {
 	t.Stop()
-	timers.Put(t)
+	timerPool.Put(t)
 }
 
 // withRequestTimeout bounds a request that waits several times. The deadline is slightly later than the
 // request timeout, so that an inner wait times out first and returns its more specific error.
-func (h *Host) limit(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, h.c.RequestTimeout+h.c.TickInterval/2)
+func (d *Driver) withRequestTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, d.cfg.RequestTimeout+d.cfg.TickInterval/2)
 }
 
-func (h *Host) timeoutError() error {
-	if h.replica.Status().Leader == 0 {
+func (d *Driver) timeoutError() error {
+	if d.replica.Status().Leader == 0 {
 		return fmt.Errorf("%w: %w", replica.ErrTimeout, replica.ErrNoLeader)
 	}
 	return replica.ErrTimeout
@@ -113,14 +113,14 @@ func (h *Host) timeoutError() error {
 
 // ReadBarrier returns once this member has applied every write that any member acknowledged before the call.
 // Reads that follow it are linearizable.
-func (h *Host) ReadBarrier(ctx context.Context) error { return h.readBarrier(ctx, nil) }
+func (d *Driver) ReadBarrier(ctx context.Context) error { return d.readBarrier(ctx, nil) }
 
 // errLeaderChanged aborts a linearizable read that is only useful to the leader.
 var errLeaderChanged = errors.New("driver: the leader changed")
 
 // readBarrier implements ReadBarrier. It returns errLeaderChanged when changed is closed.
-func (h *Host) readBarrier(ctx context.Context, changed <-chan struct{}) error {
-	done, err := h.replica.Reads.Add()
+func (d *Driver) readBarrier(ctx context.Context, changed <-chan struct{}) error {
+	done, err := d.replica.Reads.Add()
 	if err != nil {
 		return err
 	}
@@ -129,39 +129,39 @@ func (h *Host) readBarrier(ctx context.Context, changed <-chan struct{}) error {
 		return err
 	default:
 	}
-	signal(h.inbox.wake)
-	return h.awaitRead(ctx, done, changed)
+	signal(d.inbox.wake)
+	return d.awaitRead(ctx, done, changed)
 }
 
 // CanReadNow reports whether ReadBarrier would return immediately, which is the case when this member is the
 // leader and the only voter.
-func (h *Host) CanReadNow() bool { return h.replica.Reads.CanReadNow() }
+func (d *Driver) CanReadNow() bool { return d.replica.Reads.CanReadNow() }
 
 // awaitApplied returns once this member has applied the entry at index.
-func (h *Host) awaitApplied(ctx context.Context, index uint64) error {
-	done, err := h.replica.Reads.AddAt(index)
+func (d *Driver) awaitApplied(ctx context.Context, index uint64) error {
+	done, err := d.replica.Reads.WaitApplied(index)
 	if err != nil {
 		return err
 	}
-	return h.awaitRead(ctx, done, nil)
+	return d.awaitRead(ctx, done, nil)
 }
 
-func (h *Host) awaitRead(ctx context.Context, done <-chan error, changed <-chan struct{}) error {
-	timeout := newTimer(h.c.RequestTimeout)
-	defer freeTimer(timeout)
+func (d *Driver) awaitRead(ctx context.Context, done <-chan error, changed <-chan struct{}) error {
+	timeout := acquireTimer(d.cfg.RequestTimeout)
+	defer releaseTimer(timeout)
 	select {
 	case err := <-done:
 		return err
 	case <-changed:
-		h.replica.Reads.Forget(done)
+		d.replica.Reads.Abandon(done)
 		return errLeaderChanged
 	case <-ctx.Done():
-		h.counters.failedReads.Add(1)
-		h.replica.Reads.Forget(done)
+		d.counters.failedReads.Add(1)
+		d.replica.Reads.Abandon(done)
 		return ctx.Err()
 	case <-timeout.C:
-		h.counters.failedReads.Add(1)
-		h.replica.Reads.Forget(done)
-		return h.timeoutError()
+		d.counters.failedReads.Add(1)
+		d.replica.Reads.Abandon(done)
+		return d.timeoutError()
 	}
 }

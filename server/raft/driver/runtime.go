@@ -35,30 +35,30 @@ func (systemRuntime) Wait(ctx context.Context, c <-chan struct{}) error {
 }
 
 // wait blocks until c is closed, or returns replica.ErrStopped when the driver stops.
-func (h *Host) wait(c <-chan struct{}) error {
-	if h.c.Runtime.Wait(h.ctx, c) != nil {
+func (d *Driver) wait(c <-chan struct{}) error {
+	if d.cfg.Runtime.Wait(d.ctx, c) != nil {
 		return replica.ErrStopped
 	}
 	return nil
 }
 
 // sleep waits for the given duration, or returns an error when the context is done or the driver stops.
-func (h *Host) pause(ctx context.Context, d time.Duration) error {
-	t := newTimer(d)
-	defer freeTimer(t)
+func (d *Driver) sleep(ctx context.Context, delay time.Duration) error {
+	t := acquireTimer(delay)
+	defer releaseTimer(t)
 	select {
 	case <-t.C:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-h.ctx.Done():
+	case <-d.ctx.Done():
 		return replica.ErrStopped
 	}
 }
 
 // execute proposes a command, and returns the error of either the proposal or its result.
-func (h *Host) do(ctx context.Context, c state.Command) error {
-	r, _, err := h.Propose(ctx, c)
+func (d *Driver) execute(ctx context.Context, c state.Command) error {
+	r, _, err := d.Propose(ctx, c)
 	if err != nil {
 		return err
 	}

@@ -18,20 +18,20 @@ import (
 
 // receiveSnapshot delivers another member's snapshot with a few keys to a new member, before any other
 // message. It returns the snapshot's index.
-func receiveSnapshot(t *testing.T, h *Host) uint64 {
+func receiveSnapshot(t *testing.T, d *Driver) uint64 {
 	t.Helper()
-	m, stream := snapshotFor(t, h)
-	if err := h.ReceiveSnapshot(t.Context(), m, stream); err != nil {
+	m, stream := snapshotFor(t, d)
+	if err := d.ReceiveSnapshot(t.Context(), m, stream); err != nil {
 		t.Fatal(err)
 	}
 	return m.GetSnapshot().GetMetadata().GetIndex()
 }
 
 // snapshotFor returns the snapshot of another member with some keys.
-func snapshotFor(t *testing.T, h *Host) (*raftpb.Message, io.Reader) {
+func snapshotFor(t *testing.T, d *Driver) (*raftpb.Message, io.Reader) {
 	t.Helper()
-	from := newHost(t, memdisk.New(2), 1, 1)
-	from.Start(&nobody{}, nil)
+	from := newDriver(t, memdisk.New(2), 1, 1)
+	from.Start(&noPeers{}, nil)
 	for range 20 {
 		if r, _, err := from.Propose(t.Context(), put(t, "k")); err != nil || r.Err != nil {
 			t.Fatal(err, r.Err)
@@ -47,19 +47,19 @@ func snapshotFor(t *testing.T, h *Host) (*raftpb.Message, io.Reader) {
 	if err := replica.WriteSnapshot(&stream, 1, snap.Index, snap.Term, snap); err != nil {
 		t.Fatal(err)
 	}
-	leader, self, term := uint64(2), h.c.ID, snap.Term+1
+	leader, self, term := uint64(2), d.cfg.ID, snap.Term+1
 	m := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: &leader, To: &self, Term: &term}
 	return replica.SnapshotMessage(m, snap.Index, snap.Term, snap.ConfState), &stream
 }
 
 // unreadableOpener opens engines whose keys cannot be read once they are flushed. onRead is called before
 // each attempt.
-type unreadable struct {
+type unreadableOpener struct {
 	memory.Opener
 	onRead func()
 }
 
-func (o unreadable) Open(dir string) (engine.Engine, error) {
+func (o unreadableOpener) Open(dir string) (engine.Engine, error) {
 	e, err := o.Opener.Open(dir)
 	return &unreadableEngine{Engine: e, onRead: o.onRead}, err
 }
@@ -87,47 +87,47 @@ func (e *unreadableEngine) Scan(s engine.Space, from, to []byte, fn func(key, va
 
 // installUnreadable delivers a snapshot that the member cannot open, and then restarts the member. It returns
 // the snapshot's index.
-func installUnreadable(t *testing.T, d *memdisk.FS, onRead func(), members ...uint64) (restarted *Host, index uint64) {
+func installUnreadable(t *testing.T, fs *memdisk.FS, onRead func(), members ...uint64) (restarted *Driver, index uint64) {
 	t.Helper()
-	h := newHostWith(t, unreadable{memory.Opener{FS: d}, onRead}, d, 1, members...)
-	h.Start(&nobody{}, nil)
-	index = receiveSnapshot(t, h)
-	<-h.Done()
-	if !errors.Is(h.Err(), errUnreadable) {
-		t.Fatalf("the installation ends with %v", h.Err())
+	d := newDriverWithEngine(t, unreadableOpener{memory.Opener{FS: fs}, onRead}, fs, 1, members...)
+	d.Start(&noPeers{}, nil)
+	index = receiveSnapshot(t, d)
+	<-d.Done()
+	if !errors.Is(d.Err(), errUnreadable) {
+		t.Fatalf("the installation ends with %v", d.Err())
 	}
-	h.Close()
-	_ = h.c.Log.(*wal.Log).Close() // the disk may have failed
-	d.Crash()
-	return newHost(t, d, 2), index
+	d.Close()
+	_ = d.cfg.Log.(*wal.Log).Close() // the disk may have failed
+	fs.Crash()
+	return newDriver(t, fs, 2), index
 }
 
 // Two indexes are in memory while a snapshot is installed. If the process is killed then, the next startup
 // uses the snapshot.
-func TestSnapshotIsKeptIfItsIndexDoesNotFitBesideTheOldOne(t *testing.T) {
-	d := memdisk.New(1)
-	killed := func() { d.CrashAfter(0) }
-	h, index := installUnreadable(t, d, killed)
-	if applied, _ := h.Machine().Applied(); applied != index {
+func TestSnapshotSurvivesCrashWhileBuildingIndex(t *testing.T) {
+	fs := memdisk.New(1)
+	killed := func() { fs.CrashAfter(0) }
+	d, index := installUnreadable(t, fs, killed)
+	if applied, _ := d.Machine().Applied(); applied != index {
 		t.Errorf("the next start is at index %d, and the snapshot at %d", applied, index)
 	}
-	if first := h.log.FirstIndex(); first != index+1 {
+	if first := d.log.FirstIndex(); first != index+1 {
 		t.Errorf("the log begins at %d after the snapshot of index %d", first, index)
 	}
 }
 
 // A member keeps its state if it cannot open the snapshot that it received.
 func TestStateIsKeptIfItsReplacementCannotBeOpened(t *testing.T) {
-	h, index := installUnreadable(t, memdisk.New(1), func() {}, 1, 2, 3)
-	if applied, _ := h.Machine().Applied(); applied == 0 || applied >= index {
+	d, index := installUnreadable(t, memdisk.New(1), func() {}, 1, 2, 3)
+	if applied, _ := d.Machine().Applied(); applied == 0 || applied >= index {
 		t.Errorf("the next start is at index %d, and the snapshot at %d", applied, index)
 	}
 }
 
 // undeletableFS is a file system on which the first engine cannot be removed.
-type undeletable struct{ *memdisk.FS }
+type undeletableFS struct{ *memdisk.FS }
 
-func (d undeletable) RemoveAll(name string) error {
+func (d undeletableFS) RemoveAll(name string) error {
 	if strings.HasSuffix(name, "/1") {
 		return errors.New("device or resource busy")
 	}
@@ -135,21 +135,21 @@ func (d undeletable) RemoveAll(name string) error {
 }
 
 // A member keeps running even if the engine that a snapshot replaced cannot be removed.
-func TestReplacedStateThatStaysStopsNobody(t *testing.T) {
-	d := memdisk.New(1)
-	h := newHost(t, d, 1)
-	engines, e, err := replica.OpenEngines(undeletable{d}, "/engine", memory.Opener{FS: d})
+func TestUnremovableOldEngineIsNotFatal(t *testing.T) {
+	fs := memdisk.New(1)
+	d := newDriver(t, fs, 1)
+	engines, e, err := replica.OpenEngines(undeletableFS{fs}, "/engine", memory.Opener{FS: fs})
 	if err := errors.Join(err, e.Close()); err != nil {
 		t.Fatal(err)
 	}
-	h.c.Engines = engines
-	h.Start(&nobody{}, nil)
-	defer h.Close()
-	index := receiveSnapshot(t, h)
-	if err := h.ReadBarrier(t.Context()); err != nil { // it is the only voter
-		t.Fatal(err, h.Err())
+	d.cfg.Engines = engines
+	d.Start(&noPeers{}, nil)
+	defer d.Close()
+	index := receiveSnapshot(t, d)
+	if err := d.ReadBarrier(t.Context()); err != nil { // it is the only voter
+		t.Fatal(err, d.Err())
 	}
-	if applied, _ := h.Machine().Applied(); applied < index {
+	if applied, _ := d.Machine().Applied(); applied < index {
 		t.Errorf("it is at index %d after the snapshot of index %d", applied, index)
 	}
 }

@@ -14,20 +14,20 @@ import (
 )
 
 // A deposed leader stops sending its snapshot, which would never be installed.
-func TestSnapshotOfADeposedLeaderEnds(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1)
-	h.Start(&nobody{}, nil)
-	defer h.Close()
-	if err := h.ReadBarrier(t.Context()); err != nil { // it is the leader now
+func TestDeposedLeaderAbortsSnapshot(t *testing.T) {
+	d := newDriver(t, memdisk.New(1), 1, 1)
+	d.Start(&noPeers{}, nil)
+	defer d.Close()
+	if err := d.ReadBarrier(t.Context()); err != nil { // it is the leader now
 		t.Fatal(err)
 	}
-	term := h.Status().Term
-	w := whileLeading{io.Discard, h, term}
+	term := d.Status().Term
+	w := leaderOnlyWriter{io.Discard, d, term}
 	if _, err := w.Write([]byte("a")); err != nil {
 		t.Error(err)
 	}
-	h.Receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(term + 1)})
-	for end := time.Now().Add(30 * time.Second); h.Status().Term == term; time.Sleep(time.Millisecond) {
+	d.Receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(term + 1)})
+	for end := time.Now().Add(30 * time.Second); d.Status().Term == term; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("it does not hear of the next leader")
 		}
@@ -39,11 +39,11 @@ func TestSnapshotOfADeposedLeaderEnds(t *testing.T) {
 
 // Receiving a snapshot fails when the volume runs out of space. The memory engine needs space for all rows at
 // the end.
-func TestSnapshotEndsWithoutRoom(t *testing.T) {
+func TestSnapshotFailsWithoutSpace(t *testing.T) {
 	full := errors.New("full")
 	for _, late := range []bool{false, true} {
-		free := int64(10 * checkRoomBytes)
-		r := &roomReader{r: bytes.NewReader(make([]byte, 20*checkRoomBytes)), late: late, check: func(n int64) error {
+		free := int64(10 * spaceCheckIntervalBytes)
+		r := &spaceCheckingReader{r: bytes.NewReader(make([]byte, 20*spaceCheckIntervalBytes)), buffered: late, check: func(n int64) error {
 			if n > free {
 				return full
 			}
@@ -53,7 +53,7 @@ func TestSnapshotEndsWithoutRoom(t *testing.T) {
 			return nil
 		}}
 		n, err := io.Copy(io.Discard, r)
-		if !errors.Is(err, full) || n < 10*checkRoomBytes || n > 12*checkRoomBytes {
+		if !errors.Is(err, full) || n < 10*spaceCheckIntervalBytes || n > 12*spaceCheckIntervalBytes {
 			t.Errorf("late %v: %d bytes were taken: %v", late, n, err)
 		}
 	}

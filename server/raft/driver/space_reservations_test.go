@@ -33,24 +33,24 @@ func (e *observedFlushEngine) Flush() error {
 // A flush and an incoming snapshot never count on the same free space. The snapshot is rejected while a flush
 // needs the space. A flush is skipped until the snapshot is installed or removed, and apply does not wait for
 // it.
-func TestFlushAndSnapshotShareTheRoom(t *testing.T) {
-	d, flushing := memdisk.New(1), func() {}
-	h := newHostWith(t, observedFlush{memory.Opener{FS: d}, &flushing}, d, 1, 1)
-	h.c.SnapshotEntries = 1000 // no flush is due
-	h.Start(&nobody{}, nil)
+func TestFlushAndSnapshotReserveSpace(t *testing.T) {
+	fs, flushing := memdisk.New(1), func() {}
+	d := newDriverWithEngine(t, observedFlush{memory.Opener{FS: fs}, &flushing}, fs, 1, 1)
+	d.cfg.SnapshotEntries = 1000 // no flush is due
+	d.Start(&noPeers{}, nil)
 	for range 20 {
-		if r, _, err := h.Propose(t.Context(), put(t, "k")); err != nil || r.Err != nil {
+		if r, _, err := d.Propose(t.Context(), put(t, "k")); err != nil || r.Err != nil {
 			t.Fatal(err, r.Err)
 		}
 	}
-	h.Close()
-	if err := h.flush(); err != nil { // now the driver knows the size of a flush
+	d.Close()
+	if err := d.flush(); err != nil { // now the driver knows the size of a flush
 		t.Fatal(err)
 	}
 
 	const snapshotBytes = 1000
-	free := snapshotBytes + h.Machine().FlushCostBytes()/2
-	h.bigWrites.check = func(bytes int64) error {
+	free := snapshotBytes + d.Machine().FlushCostBytes()/2
+	d.reservations.check = func(bytes int64) error {
 		if bytes > free {
 			return errors.New("full")
 		}
@@ -59,16 +59,16 @@ func TestFlushAndSnapshotShareTheRoom(t *testing.T) {
 	flushes := 0
 	flushing = func() {
 		flushes++
-		if err := h.bigWrites.checkSnapshot(snapshotBytes); !errors.Is(err, errFlushNeedsRoom) {
+		if err := d.reservations.checkSnapshot(snapshotBytes); !errors.Is(err, errNoSpaceDuringFlush) {
 			t.Errorf("a snapshot during a flush: %v", err)
 		}
 	}
-	h.retention.Limits.MaxUnflushedBytes = -1 // always exceeded, so that every flush has a waiter
+	d.retention.Limits.MaxUnflushedBytes = -1 // always exceeded, so that every flush has a waiter
 	flush := func(when string, want int) {
 		t.Helper()
 		flushes = 0
-		waiting := h.retention.WaitForFlush()
-		if err := h.flush(); err != nil || flushes != want {
+		waiting := d.retention.WaitForFlush()
+		if err := d.flush(); err != nil || flushes != want {
 			t.Errorf("%d flushes %s, want %d: %v", flushes, when, want, err)
 		}
 		select {
@@ -79,54 +79,54 @@ func TestFlushAndSnapshotShareTheRoom(t *testing.T) {
 	}
 	flush("without a snapshot", 1)
 
-	imp, err := h.c.Engines.Import()
+	imp, err := d.cfg.Engines.Import()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = imp.Abandon() }() // nothing needs to be persisted
+	defer func() { _ = imp.Discard() }() // nothing needs to be persisted
 	countFlush := func() { flushes++ }
 	flushing = func() { // the final flush writes the whole snapshot
 		flushing = countFlush
 		flush("while the snapshot is stored", 0)
 	}
-	arriving := arrivingEngine{Engine: imp.Engine, h: h, read: &roomReader{read: snapshotBytes}}
+	arriving := snapshotEngine{Engine: imp.Engine, driver: d, reader: &spaceCheckingReader{readBytes: snapshotBytes}}
 	if err := arriving.Flush(); err != nil {
 		t.Fatal(err)
 	}
 	free -= snapshotBytes
 	flush("beside the stored snapshot", 0)
 
-	takeSignal(h.retention.Wake)
+	takeSignal(d.retention.Wake)
 	free += snapshotBytes
-	h.endSnapshot(arriving.bigBytes)
-	if !takeSignal(h.retention.Wake) {
+	d.releaseSnapshotSpace(arriving.reservedBytes)
+	if !takeSignal(d.retention.Wake) {
 		t.Error("the end of the snapshot does not wake the flush that was left out")
 	}
 	flush("after the snapshot", 1)
 }
 
 // A snapshot's reservation is released once the snapshot is installed or ignored by Raft.
-func TestRoomOfASnapshotIsFreeInTheEnd(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1)
+func TestSnapshotReservationIsReleased(t *testing.T) {
+	d := newDriver(t, memdisk.New(1), 1)
 	checks := make(chan int64, 100)
-	h.bigWrites.check = func(bytes int64) error {
+	d.reservations.check = func(bytes int64) error {
 		checks <- bytes
 		return nil
 	}
-	h.Start(&nobody{}, nil)
-	defer h.Close()
+	d.Start(&noPeers{}, nil)
+	defer d.Close()
 	for _, which := range []string{"installed", "outdated"} {
-		receiveSnapshot(t, h)
-		if err := h.ReadBarrier(t.Context()); err != nil { // it is the only voter
-			t.Fatal(err, h.Err())
+		receiveSnapshot(t, d)
+		if err := d.ReadBarrier(t.Context()); err != nil { // it is the only voter
+			t.Fatal(err, d.Err())
 		}
 		if bytes := <-checks; bytes == 0 {
 			t.Errorf("the size of the %s snapshot is not known", which)
 		}
-		h.bigWrites.mu.Lock()
-		if left := h.bigWrites.snapshots; left != 0 {
+		d.reservations.mu.Lock()
+		if left := d.reservations.snapshotBytes; left != 0 {
 			t.Errorf("%d bytes are reserved after the %s snapshot", left, which)
 		}
-		h.bigWrites.mu.Unlock()
+		d.reservations.mu.Unlock()
 	}
 }

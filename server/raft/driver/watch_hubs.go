@@ -12,29 +12,29 @@ import (
 // watchHubs.
 type groupEvents struct {
 	Events
-	*hubs
+	*watchHubs
 }
 
 // watchHubs holds the watch hubs of all keyspaces except the default one, across all groups. A keyspace gets
 // a hub with its first watcher, and keeps it when it moves to another group.
-type hubs struct {
+type watchHubs struct {
 	groups *Groups
 	// defaultHub is the hub of the default keyspace.
-	first *watch.Hub
+	defaultHub *watch.Hub
 	// needsReconcile is set when a keyspace with a hub may have been deleted or moved, and the hub has not
 	// been updated yet.
-	unsettled atomic.Bool
+	needsReconcile atomic.Bool
 	// machine is the first group's state machine at the last tick, and catalogChanges is its CatalogChanges
 	// at that time.
-	machine *state.Machine
-	catalog uint64
+	machine        *state.Machine
+	catalogChanges uint64
 	// catalogChanged is closed at the next change of the catalog.
-	noted atomic.Pointer[chan struct{}]
+	catalogChanged atomic.Pointer[chan struct{}]
 
 	mu sync.RWMutex
 	// byID indexes the hubs by the current keyspace ID, and byOrigin by Keyspace.origin.
-	all     map[state.KeyspaceID]*keyspaceHub
-	origins map[state.KeyspaceID]*keyspaceHub
+	byID     map[state.KeyspaceID]*keyspaceHub
+	byOrigin map[state.KeyspaceID]*keyspaceHub
 }
 
 type keyspaceHub struct {
@@ -45,54 +45,54 @@ type keyspaceHub struct {
 // hubFor returns the hub of a keyspace, creating it if necessary. latest returns the keyspace's latest state.
 // hubFor holds mu while a new hub reads the current revision, so that all later events reach the hub. If a
 // snapshot replaces the state concurrently, either reset finds the hub or the hub starts from the new state.
-func (s *hubs) hubFor(now func() *state.Keyspace, origin state.KeyspaceID) *watch.Hub {
-	if h := s.find(now().ID()); h != nil {
+func (s *watchHubs) hubFor(latest func() *state.Keyspace, origin state.KeyspaceID) *watch.Hub {
+	if h := s.find(latest().ID()); h != nil {
 		return h.Hub
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	k := now()
-	if h := s.origins[origin]; h != nil {
-		if c := s.groups.Machine().Current(origin); h.id != k.ID() && c != nil && c.ID() == k.ID() {
+	k := latest()
+	if h := s.byOrigin[origin]; h != nil {
+		if c := s.groups.Machine().FindByOrigin(origin); h.id != k.ID() && c != nil && c.ID() == k.ID() {
 			// The keyspace has moved, so its watchers continue from the target group.
-			delete(s.all, h.id)
+			delete(s.byID, h.id)
 			h.id = k.ID()
-			s.all[h.id] = h
+			s.byID[h.id] = h
 			h.Reset(k.KV())
 		}
 		return h.Hub
 	}
-	h := s.first.Beside(k.KV())
-	if k.Gone() {
+	h := s.defaultHub.NewSibling(k.KV())
+	if k.IsDeleted() {
 		h.Close()
 		return h
 	}
-	s.all[k.ID()] = &keyspaceHub{h, k.ID(), origin}
-	s.origins[origin] = s.all[k.ID()]
+	s.byID[k.ID()] = &keyspaceHub{h, k.ID(), origin}
+	s.byOrigin[origin] = s.byID[k.ID()]
 	return h
 }
 
-func (s *hubs) find(id state.KeyspaceID) *keyspaceHub {
+func (s *watchHubs) find(id state.KeyspaceID) *keyspaceHub {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.all[id]
+	return s.byID[id]
 }
 
 // PublishKeyspaces implements replica.Events.
-func (s *hubs) PublishOthers(events []state.KeyspaceEvents, deleted []*state.Keyspace) {
+func (s *watchHubs) PublishKeyspaces(events []state.KeyspaceEvents, deleted []*state.Keyspace) {
 	for _, e := range events {
 		if h := s.find(e.Keyspace.ID()); h != nil {
 			h.Publish(e.Events)
 		}
 	}
 	if len(deleted) > 0 {
-		s.groups.inUse.stale.Store(true)
+		s.groups.handles.stale.Store(true)
 	}
 	for _, k := range deleted {
 		if h := s.find(k.ID()); h != nil {
-			h.Hold() // its rows are about to be removed, and this member may learn of a move much later
-			s.unsettled.Store(true)
-			s.settle()
+			h.SuspendReplay() // its rows are about to be removed, and this member may learn of a move much later
+			s.needsReconcile.Store(true)
+			s.reconcile()
 		}
 	}
 }
@@ -100,89 +100,89 @@ func (s *hubs) PublishOthers(events []state.KeyspaceEvents, deleted []*state.Key
 // reconcile cancels the watches of deleted keyspaces, and switches those of moved keyspaces to the target
 // group. It also runs on every tick of the first group, because a member may apply the deletion of the source
 // before it learns of the move.
-func (s *hubs) settle() {
-	if !s.unsettled.Swap(false) {
+func (s *watchHubs) reconcile() {
+	if !s.needsReconcile.Swap(false) {
 		return
 	}
-	home := s.groups.Machine()
+	catalog := s.groups.Machine()
 	for _, h := range s.list() {
-		c := home.Current(h.origin)
+		c := catalog.FindByOrigin(h.origin)
 		if c == nil {
-			s.end(h)
+			s.remove(h)
 			continue
 		}
-		switch there := s.groups.withKeys(c); {
-		case !there.Ready() || there.Gone():
-			s.unsettled.Store(true) // this member lags in the keyspace's group; retry
-		case there.ID() != h.id:
-			s.hubFor(func() *state.Keyspace { return s.groups.withKeys(c) }, h.origin)
-		case h.Held():
-			h.Reset(there.KV())
+		switch stored := s.groups.resolve(c); {
+		case !stored.Ready() || stored.IsDeleted():
+			s.needsReconcile.Store(true) // this member lags in the keyspace's group; retry
+		case stored.ID() != h.id:
+			s.hubFor(func() *state.Keyspace { return s.groups.resolve(c) }, h.origin)
+		case h.IsReplaySuspended():
+			h.Reset(stored.KV())
 		}
 	}
 }
 
 // checkCatalog updates the hubs and the keyspace handles after a catalog change. It is called on every tick
 // of the first group.
-func (s *hubs) noteCatalog() {
+func (s *watchHubs) checkCatalog() {
 	m := s.groups.Machine()
-	if now := m.CatalogChanges(); m != s.machine || now != s.catalog { // installing a snapshot replaces the machine
-		s.machine, s.catalog = m, now
-		s.unsettled.Store(true)
+	if changes := m.CatalogChanges(); m != s.machine || changes != s.catalogChanges { // installing a snapshot replaces the machine
+		s.machine, s.catalogChanges = m, changes
+		s.needsReconcile.Store(true)
 		next := make(chan struct{})
-		close(*s.noted.Swap(&next))
-		s.groups.inUse.stale.Store(true)
+		close(*s.catalogChanged.Swap(&next))
+		s.groups.handles.stale.Store(true)
 	}
-	if s.unsettled.Load() && s.groups.passTokens() {
+	if s.needsReconcile.Load() && s.groups.transferTokens() {
 		s.machine = nil // retry on the next tick
 	}
-	s.groups.inUse.settle(m)
-	s.settle()
+	s.groups.handles.refresh(m)
+	s.reconcile()
 }
 
-func (s *hubs) list() (all []keyspaceHub) {
+func (s *watchHubs) list() (all []keyspaceHub) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	for _, h := range s.all {
+	for _, h := range s.byID {
 		all = append(all, *h)
 	}
 	return all
 }
 
-func (s *hubs) end(h keyspaceHub) {
+func (s *watchHubs) remove(h keyspaceHub) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h.Close()
-	delete(s.all, h.id)
-	delete(s.origins, h.origin)
+	delete(s.byID, h.id)
+	delete(s.byOrigin, h.origin)
 }
 
 // KeyspaceNeedsPrevKV implements replica.Events.
-func (s *hubs) OtherWantsPrevs(id state.KeyspaceID) bool {
+func (s *watchHubs) KeyspaceNeedsPrevKV(id state.KeyspaceID) bool {
 	h := s.find(id)
-	return h != nil && h.WantsPrevs()
+	return h != nil && h.NeedsPrevKV()
 }
 
 // reset updates the hubs after a snapshot has replaced all keyspaces of a group.
-func (s *hubs) reset(old, now *state.Machine) {
-	s.groups.inUse.stale.Store(true)
+func (s *watchHubs) reset(old, installed *state.Machine) {
+	s.groups.handles.stale.Store(true)
 	for _, h := range s.list() {
 		if old.FindID(h.id) == nil {
 			continue // the keyspace is in another group
 		}
-		if k := now.FindID(h.id); k != nil && k.Ready() {
+		if k := installed.FindID(h.id); k != nil && k.Ready() {
 			h.Reset(k.KV())
 		} else { // the keyspace was deleted or moved
-			h.Hold()
-			s.unsettled.Store(true)
+			h.SuspendReplay()
+			s.needsReconcile.Store(true)
 		}
 	}
 }
 
-func (s *hubs) close() {
+func (s *watchHubs) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, h := range s.all {
+	for _, h := range s.byID {
 		h.Close()
 	}
 }

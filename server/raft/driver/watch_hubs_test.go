@@ -9,28 +9,28 @@ import (
 
 // If a snapshot replaces a keyspace's state while its first watcher is being registered, the watcher gets the
 // events of the new state.
-func TestAHubBeginsWithTheNewestState(t *testing.T) {
-	with := func(puts int) (*Host, *state.Keyspace) {
-		h := newHost(t, memdisk.New(1), 1, 1)
-		h.Start(&nobody{}, nil)
-		t.Cleanup(h.Close)
-		if err := h.do(t.Context(), state.CreateKeyspace("one", state.KeyspaceSettings{}, false)); err != nil {
+func TestHubStartsFromLatestState(t *testing.T) {
+	with := func(puts int) (*Driver, *state.Keyspace) {
+		d := newDriver(t, memdisk.New(1), 1, 1)
+		d.Start(&noPeers{}, nil)
+		t.Cleanup(d.Close)
+		if err := d.execute(t.Context(), state.CreateKeyspace("one", state.KeyspaceSettings{}, false)); err != nil {
 			t.Fatal(err)
 		}
-		k := h.Machine().Find("one")
+		k := d.Machine().Find("one")
 		for range puts {
 			c := put(t, "k")
 			c.Keyspace = k.ID()
-			if err := h.do(t.Context(), c); err != nil {
+			if err := d.execute(t.Context(), c); err != nil {
 				t.Fatal(err)
 			}
 		}
-		return h, k
+		return d, k
 	}
-	h, old := with(0)
+	d, old := with(0)
 	_, replacing := with(3)
 	states := []*state.Keyspace{old, replacing}
-	hub := h.c.Groups.hubs.hubFor(func() (k *state.Keyspace) {
+	hub := d.cfg.Groups.hubs.hubFor(func() (k *state.Keyspace) {
 		k, states = states[0], states[1:]
 		return k
 	}, old.ID())
@@ -42,21 +42,21 @@ func TestAHubBeginsWithTheNewestState(t *testing.T) {
 // A snapshot may change keyspace settings although its state has the same catalog change count as the old
 // one.
 func TestASnapshotChangesKeyspaces(t *testing.T) {
-	h, other := newHost(t, memdisk.New(1), 1, 1), newHost(t, memdisk.New(2), 1, 1)
-	g := h.c.Groups
-	g.hubs.noteCatalog()
+	d, other := newDriver(t, memdisk.New(1), 1, 1), newDriver(t, memdisk.New(2), 1, 1)
+	g := d.cfg.Groups
+	g.hubs.checkCatalog()
 	changed := g.KeyspacesChanged()
-	g.hubs.noteCatalog()
+	g.hubs.checkCatalog()
 	select {
 	case <-changed:
 		t.Fatal("nothing has changed yet")
 	default:
 	}
-	if h.Machine().CatalogChanges() != other.Machine().CatalogChanges() {
+	if d.Machine().CatalogChanges() != other.Machine().CatalogChanges() {
 		t.Fatal("the numbers differ: this test shows nothing")
 	}
-	h.machine.Store(other.Machine())
-	g.hubs.noteCatalog()
+	d.machine.Store(other.Machine())
+	g.hubs.checkCatalog()
 	select {
 	case <-changed:
 	default:

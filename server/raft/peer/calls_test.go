@@ -8,7 +8,7 @@ import (
 )
 
 // A burst of requests reuses the connections of the previous burst.
-func TestBurstsOfCallsKeepTheirConnections(t *testing.T) {
+func TestCallBurstsReuseConnections(t *testing.T) {
 	const calls = 50
 	var connections sync.Map
 	var burst sync.WaitGroup // all requests of a burst complete together, so each needs its own connection
@@ -20,7 +20,7 @@ func TestBurstsOfCallsKeepTheirConnections(t *testing.T) {
 	})
 	b := httptest.NewServer(mux)
 	defer b.Close()
-	a := newSide(t, 1, 7)
+	a := newTestMember(t, 1, 7)
 	a.SetPeers(map[uint64][]string{2: {b.URL}})
 	for range 3 {
 		burst.Add(calls)

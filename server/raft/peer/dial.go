@@ -14,11 +14,11 @@ import (
 
 const (
 	// maxErrorBodyBytes limits how much of an error response is read.
-	maxReasonBytes = 1024
+	maxErrorBodyBytes = 1024
 	// An outage is logged after outageLogDelay. A different cause is logged at most every outageLogDelay, and
 	// the same cause every outageLogInterval.
-	reportAfter = 3 * time.Second
-	reportAgain = time.Minute
+	outageLogDelay    = 3 * time.Second
+	outageLogInterval = time.Minute
 )
 
 // dial opens a stream connection for Raft messages.
@@ -27,12 +27,12 @@ func (s *sender) dial() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	conn, err := s.t.c.Dialer.dialURL(s.ctx, u)
+	conn, err := s.transport.cfg.Dialer.dialURL(s.ctx, u)
 	if err != nil {
 		return nil, err
 	}
 	if isSecure(u) {
-		conn, err = s.t.c.Dialer.secure(s.ctx, conn, webURL(u).Hostname())
+		conn, err = s.transport.cfg.Dialer.tlsHandshake(s.ctx, conn, httpURL(u).Hostname())
 		if err != nil {
 			return nil, err
 		}
@@ -46,11 +46,11 @@ func (s *sender) dial() (net.Conn, error) {
 
 // upgrade performs the HTTP upgrade to the framed Raft protocol.
 func (s *sender) upgrade(conn net.Conn, u *url.URL) error {
-	req, err := http.NewRequest(http.MethodPost, webURL(u).String()+pathRaft, nil)
+	req, err := http.NewRequest(http.MethodPost, httpURL(u).String()+pathRaft, nil)
 	if err != nil {
 		return err
 	}
-	s.t.identify(req, s.id)
+	s.transport.setHeaders(req, s.id)
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", upgradeToken)
 	if err := conn.SetDeadline(time.Now().Add(keepaliveTimeout)); err != nil {
@@ -67,45 +67,45 @@ func (s *sender) upgrade(conn net.Conn, u *url.URL) error {
 		_ = resp.Body.Close() // a 101 response has no body
 		return conn.SetDeadline(time.Time{})
 	}
-	text, err := io.ReadAll(io.LimitReader(resp.Body, maxReasonBytes))
+	text, err := io.ReadAll(io.LimitReader(resp.Body, maxErrorBodyBytes))
 	if err = errors.Join(err, resp.Body.Close()); err != nil {
 		return err
 	}
 	switch resp.StatusCode {
 	case http.StatusGone:
-		s.t.c.Handler.RemovedByPeers()
+		s.transport.cfg.Handler.RemovedByPeers()
 		return ErrRemoved
 	case http.StatusPreconditionFailed:
-		return fmt.Errorf("%w: %s", ErrForeign, strings.TrimSpace(string(text)))
+		return fmt.Errorf("%w: %s", ErrIDMismatch, strings.TrimSpace(string(text)))
 	}
 	return fmt.Errorf("the peer responded with %s: %s", resp.Status, strings.TrimSpace(string(text)))
 }
 
 // outage tracks a period without a connection, and what was last logged about it.
 type outage struct {
-	began, reported time.Time
-	reason          string
+	startedAt, loggedAt time.Time
+	reason              string
 }
 
 // reportOutage logs why the peer is unreachable, once that has lasted for outageLogDelay. This log line is
 // where to look if a cluster does not form.
 func (s *sender) reportOutage(err error) {
 	o, now := &s.outage, time.Now()
-	if o.began.IsZero() {
-		o.began = now
+	if o.startedAt.IsZero() {
+		o.startedAt = now
 	}
-	pause := reportAfter // the cause may differ between URLs
+	interval := outageLogDelay // the cause may differ between URLs
 	if o.reason == err.Error() {
-		pause = reportAgain
+		interval = outageLogInterval
 	}
-	if now.Sub(o.began) < reportAfter || now.Sub(o.reported) < pause {
+	if now.Sub(o.startedAt) < outageLogDelay || now.Sub(o.loggedAt) < interval {
 		return
 	}
-	o.reported, o.reason = now, err.Error()
+	o.loggedAt, o.reason = now, err.Error()
 	advice := "check that the member is running and that its peer URLs are correct"
-	if errors.Is(err, ErrForeign) {
+	if errors.Is(err, ErrIDMismatch) {
 		advice = "all members of a cluster must start with the same --initial-cluster and --initial-cluster-token, and be restored " +
 			"from the same snapshot or point in time with the same --bump-revision"
 	}
-	s.t.c.Logger.Warn("peer is unreachable", "peer", fmt.Sprintf("%x", s.id), "urls", s.urls, "error", err, "advice", advice)
+	s.transport.cfg.Logger.Warn("peer is unreachable", "peer", fmt.Sprintf("%x", s.id), "urls", s.urls, "error", err, "advice", advice)
 }

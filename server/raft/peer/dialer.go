@@ -16,11 +16,11 @@ type Dialer struct {
 	// so that reloaded certificates and CAs take effect. If it is nil, the system defaults are used.
 	TLS func() *tls.Config
 	// SourceIP is the local address of outgoing connections. If it is nil, the system chooses one.
-	From net.IP
+	SourceIP net.IP
 }
 
 // tlsHandshake performs the TLS handshake with a host, and closes the connection if that fails.
-func (d Dialer) secure(ctx context.Context, conn net.Conn, host string) (net.Conn, error) {
+func (d Dialer) tlsHandshake(ctx context.Context, conn net.Conn, host string) (net.Conn, error) {
 	c := &tls.Config{}
 	if d.TLS != nil {
 		c = d.TLS()
@@ -50,8 +50,8 @@ func (d Dialer) dialURL(ctx context.Context, u *url.URL) (net.Conn, error) {
 // has its own timeout, because it takes seconds if the first name server is down.
 func (d Dialer) dialTCP(ctx context.Context, tcp net.Dialer, hostPort string) (net.Conn, error) {
 	tcp.Timeout = dialTimeout
-	if d.From != nil {
-		tcp.LocalAddr = &net.TCPAddr{IP: d.From}
+	if d.SourceIP != nil {
+		tcp.LocalAddr = &net.TCPAddr{IP: d.SourceIP}
 	}
 	host, port, err := net.SplitHostPort(hostPort)
 	if err != nil {
@@ -63,24 +63,24 @@ func (d Dialer) dialTCP(ctx context.Context, tcp net.Dialer, hostPort string) (n
 	if err != nil {
 		return nil, err
 	}
-	var first error
+	var firstErr error
 	for _, a := range addresses {
 		conn, err := tcp.DialContext(ctx, "tcp", net.JoinHostPort(a, port))
 		if err == nil {
 			return conn, nil
 		}
-		first = cmp.Or(first, err)
+		firstErr = cmp.Or(firstErr, err)
 	}
-	return nil, first
+	return nil, firstErr
 }
 
 // stallDetectingDialer returns a dial function for snapshots and forwarded requests. Its connections fail if
 // the peer is silent for the given time, even when there is nothing to write, since the peer's machine may
 // have lost power. With the kernel's defaults, that would take minutes to detect.
-func (d Dialer) withStalls(silence time.Duration) dialFunc {
+func (d Dialer) stallDetectingDialer(silence time.Duration) dialFunc {
 	tcp := net.Dialer{
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: silence / 2, Interval: silence / 10, Count: 5},
-		Control:         endWhenSilent(silence),
+		Control:         setUserTimeout(silence),
 	}
 	return func(ctx context.Context, _, address string) (net.Conn, error) {
 		c, err := d.dialTCP(ctx, tcp, address)
@@ -105,9 +105,9 @@ func (d Dialer) httpTransport(dial dialFunc) *http.Transport {
 			if err != nil {
 				host = address
 			}
-			return d.secure(ctx, conn, host)
+			return d.tlsHandshake(ctx, conn, host)
 		},
-		MaxIdleConnsPerHost: maxIdleCalls,
+		MaxIdleConnsPerHost: maxIdleConnsPerPeer,
 		IdleConnTimeout:     30 * time.Second,
 	}
 }
@@ -120,7 +120,7 @@ func (d Dialer) clientFor(shared *http.Client, peerURL string) (*http.Client, *u
 		return nil, nil, err
 	}
 	if !isSocket(u) {
-		return shared, webURL(u), nil
+		return shared, httpURL(u), nil
 	}
 	t := d.httpTransport(func(ctx context.Context, _, _ string) (net.Conn, error) {
 		conn, err := d.dialURL(ctx, u)
@@ -130,5 +130,5 @@ func (d Dialer) clientFor(shared *http.Client, peerURL string) (*http.Client, *u
 		return stallConn{conn}, nil
 	})
 	t.DisableKeepAlives = true
-	return &http.Client{Transport: t, Timeout: shared.Timeout}, webURL(u), nil
+	return &http.Client{Transport: t, Timeout: shared.Timeout}, httpURL(u), nil
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // All connections to peers use the configured source address.
-func TestConnectionsComeFromAnAddress(t *testing.T) {
+func TestDialerSourceIP(t *testing.T) {
 	type call struct{ path, from string }
 	calls := make(chan call, 100)
 	b := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -17,8 +17,8 @@ func TestConnectionsComeFromAnAddress(t *testing.T) {
 		calls <- call{r.URL.Path, from}
 	}))
 	defer b.Close()
-	dialer := Dialer{From: net.IPv4(127, 0, 0, 9)} // Linux routes all of 127.0.0.0/8 to loopback
-	a := New(Config{ID: 1, Dialer: dialer, Handler: &side{}, Logger: slog.New(slog.DiscardHandler)})
+	dialer := Dialer{SourceIP: net.IPv4(127, 0, 0, 9)} // Linux routes all of 127.0.0.0/8 to loopback
+	a := New(Config{ID: 1, Dialer: dialer, Handler: &testMember{}, Logger: slog.New(slog.DiscardHandler)})
 	defer a.Close()
 	a.SetPeers(map[uint64][]string{2: {b.URL}})
 	if _, err := a.Call(t.Context(), 2, "kind", nil); err != nil {

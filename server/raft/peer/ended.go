@@ -13,19 +13,19 @@ import (
 
 // exitGracePeriod is how long a peer has to reconnect before it counts as exited. A live peer needs one round
 // trip.
-const endsAfter = 5 * time.Millisecond
+const exitGracePeriod = 5 * time.Millisecond
 
 // exitEvidence holds what a sender has learned about a peer since the connection to it closed.
-type absence struct {
+type exitEvidence struct {
 	// disconnectedAt is when the connection closed. It is zero if there is a connection, there never was one,
 	// or the exit has already been reported.
-	began time.Time
+	disconnectedAt time.Time
 	// refusals counts the consecutive connection attempts that were refused.
 	refusals int
 }
 
 // recordDial records the outcome of a connection attempt.
-func (a *absence) note(err error) {
+func (a *exitEvidence) recordDial(err error) {
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		a.refusals++
 	} else {
@@ -35,17 +35,17 @@ func (a *absence) note(err error) {
 
 // checkExited notifies the handler if a peer's process has exited. It is called whenever there may be new
 // evidence, and reports each exit once.
-func (t *Transport) reportEnded(id uint64) {
-	if s := t.peer(id); s != nil && !t.hears(id) && s.findsEnded() {
-		t.c.Handler.ProcessEnded(id)
+func (t *Transport) checkExited(id uint64) {
+	if s := t.peer(id); s != nil && !t.hasInbound(id) && s.confirmExit() {
+		t.cfg.Handler.ProcessExited(id)
 	}
 }
 
 // hasInbound reports whether a peer has a stream connection to this member.
-func (t *Transport) hears(id uint64) bool {
+func (t *Transport) hasInbound(id uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, from := range t.accepted {
+	for _, from := range t.inbound {
 		if from == id {
 			return true
 		}
@@ -55,13 +55,13 @@ func (t *Transport) hears(id uint64) bool {
 
 // confirmExit reports whether all of the peer's URLs refuse connections. It returns true only once per
 // disconnection.
-func (s *sender) findsEnded() bool {
+func (s *sender) confirmExit() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	a := &s.absence
-	if a.began.IsZero() || time.Since(a.began) < endsAfter || a.refusals < len(s.urls) {
+	a := &s.exitEvidence
+	if a.disconnectedAt.IsZero() || time.Since(a.disconnectedAt) < exitGracePeriod || a.refusals < len(s.urls) {
 		return false
 	}
-	a.began = time.Time{}
+	a.disconnectedAt = time.Time{}
 	return true
 }

@@ -10,47 +10,49 @@ import (
 
 // errStaleStream means that data was read long after the read deadline, for example because this process was
 // suspended. The peer has abandoned the connection, and the remaining data is stale.
-var errLate = errors.New("peer: the connection was not read for too long")
+var errStaleStream = errors.New("peer: the connection was not read for too long")
 
 // deadlineReader reads a stream connection, which always carries at least keepalives. Its deadline is
 // extended as long as bytes arrive, so a large message may take a long time on a slow link.
-type flow struct {
+type deadlineReader struct {
 	conn net.Conn
 	r    io.Reader // reads from conn
 	// lastRead is when the last read returned, and deadline is the current read deadline.
-	last, deadline time.Time
+	lastRead, deadline time.Time
 }
 
-func newFlow(conn net.Conn, r io.Reader) *flow { return &flow{conn: conn, r: r, last: time.Now()} }
+func newDeadlineReader(conn net.Conn, r io.Reader) *deadlineReader {
+	return &deadlineReader{conn: conn, r: r, lastRead: time.Now()}
+}
 
 // Read implements io.Reader.
-func (f *flow) Read(b []byte) (int, error) {
+func (f *deadlineReader) Read(b []byte) (int, error) {
 	// The deadline is extended in steps, because setting it costs as much as reading a small message. It is
 	// relative to the last read, so that a suspension of the process between two reads is also detected.
-	if f.deadline.Sub(f.last) < keepaliveTimeout {
-		f.deadline = f.last.Add(keepaliveTimeout + keepaliveInterval)
+	if f.deadline.Sub(f.lastRead) < keepaliveTimeout {
+		f.deadline = f.lastRead.Add(keepaliveTimeout + keepaliveInterval)
 		if err := f.conn.SetReadDeadline(f.deadline); err != nil {
 			return 0, err
 		}
 	}
 	n, err := f.r.Read(b)
-	f.last = time.Now()
-	if err == nil && f.isLate() {
-		return 0, errLate
+	f.lastRead = time.Now()
+	if err == nil && f.isExpired() {
+		return 0, errStaleStream
 	}
 	return n, err
 }
 
 // isExpired reports whether the deadline has passed. Bytes that were read before it may have been buffered
 // while the process was suspended.
-func (f *flow) isLate() bool { return time.Now().After(f.deadline) }
+func (f *deadlineReader) isExpired() bool { return time.Now().After(f.deadline) }
 
 // writeChunkBytes is the amount of data that must be written within writeTimeout.
-const writePiece = 256 << 10
+const writeChunkBytes = 256 << 10
 
 // writeChunked writes all of b. It fails if a chunk is not written within writeTimeout, or if the context is
 // done.
-func write(ctx context.Context, conn net.Conn, b []byte) (written int, err error) {
+func writeChunked(ctx context.Context, conn net.Conn, b []byte) (written int, err error) {
 	for {
 		if err := ctx.Err(); err != nil {
 			return written, err
@@ -58,7 +60,7 @@ func write(ctx context.Context, conn net.Conn, b []byte) (written int, err error
 		if err := conn.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 			return written, err
 		}
-		n, err := conn.Write(b[:min(len(b), writePiece)])
+		n, err := conn.Write(b[:min(len(b), writeChunkBytes)])
 		written += n
 		if b = b[n:]; err != nil || len(b) == 0 {
 			return written, err

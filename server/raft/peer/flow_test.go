@@ -45,11 +45,11 @@ func (c *slowConn) Write(b []byte) (written int, err error) {
 // A large message arrives over a slow link, although it takes longer than any single timeout.
 func TestLargeMessageOverASlowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &side{received: make(chan *raftpb.Message, 1)}
+		s := &testMember{received: make(chan *raftpb.Message, 1)}
 		s.Transport = New(Config{ID: 1, Handler: s, Logger: slog.New(slog.DiscardHandler)})
 		defer s.Close()
 		near, far := net.Pipe()
-		go func() { _ = listen(far) }() // keepalives
+		go func() { _ = readKeepalives(far) }() // keepalives
 		ended := make(chan error, 1)
 		go func() { ended <- s.receive(near, bufio.NewReader(near), 2) }()
 		frame, err := appendFrame(nil, state.FirstGroup, &raftpb.Message{Type: raftpb.MsgApp.Enum(), Context: make([]byte, 4<<20)})
@@ -57,7 +57,7 @@ func TestLargeMessageOverASlowLink(t *testing.T) {
 			t.Fatal(err)
 		}
 		begin := time.Now()
-		if _, err := write(t.Context(), &slowConn{Conn: far}, frame); err != nil {
+		if _, err := writeChunked(t.Context(), &slowConn{Conn: far}, frame); err != nil {
 			t.Errorf("after %s: %v", time.Since(begin), err)
 		}
 		synctest.Wait()
@@ -65,7 +65,7 @@ func TestLargeMessageOverASlowLink(t *testing.T) {
 			t.Errorf("%d messages arrive after %s", n, time.Since(begin))
 		}
 		_, _ = near.Close(), far.Close()
-		if err := <-ended; err == nil || errors.Is(err, errLate) {
+		if err := <-ended; err == nil || errors.Is(err, errStaleStream) {
 			t.Errorf("receive ends with %v", err)
 		}
 	})
@@ -79,7 +79,7 @@ func TestStopDuringALargeWrite(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		begin := time.Now()
 		time.AfterFunc(time.Second, cancel)
-		if n, err := write(ctx, &slowConn{Conn: near}, make([]byte, 8<<20)); !errors.Is(err, context.Canceled) || time.Since(begin) > 3*time.Second {
+		if n, err := writeChunked(ctx, &slowConn{Conn: near}, make([]byte, 8<<20)); !errors.Is(err, context.Canceled) || time.Since(begin) > 3*time.Second {
 			t.Errorf("after %s, %d bytes are written: %v", time.Since(begin), n, err)
 		}
 		_, _ = near.Close(), far.Close()
@@ -88,7 +88,7 @@ func TestStopDuringALargeWrite(t *testing.T) {
 
 // A single message may exceed the queue's byte limit. Later messages have to wait until it is sent.
 func TestMessageLargerThanTheQueue(t *testing.T) {
-	s := &sender{id: 2, since: time.Now(), wake: make(chan struct{}, 1)}
+	s := &sender{id: 2, connectedAt: time.Now(), wake: make(chan struct{}, 1)}
 	large := message{state.FirstGroup, &raftpb.Message{Type: raftpb.MsgApp.Enum(), Context: make([]byte, maxQueueBytes+1)}}
 	small := message{state.FirstGroup, heartbeat(1, 2, 1)}
 	if !s.enqueue(small) || !s.enqueue(large) {
@@ -97,7 +97,7 @@ func TestMessageLargerThanTheQueue(t *testing.T) {
 	if s.enqueue(small) {
 		t.Error("a full queue takes another message")
 	}
-	if n := len(s.take()); n != 2 {
+	if n := len(s.dequeue()); n != 2 {
 		t.Errorf("%d messages leave together", n)
 	}
 	if !s.enqueue(small) {

@@ -16,45 +16,45 @@ import (
 )
 
 const (
-	frameHeader = 8
+	frameHeaderBytes = 8
 	// maxFrameBytes exceeds any frame that a sender writes, so a longer frame indicates corruption.
 	maxFrameBytes = 512 << 20
 	// frameGrowBytes limits the memory that is allocated for a frame ahead of the bytes that have arrived.
-	frameStep = 4 << 20
+	frameGrowBytes = 4 << 20
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // errCorruptFrame means that received data is corrupt.
-var errFrame = errors.New("peer: corrupt frame")
+var errCorruptFrame = errors.New("peer: corrupt frame")
 
 // appendFrame appends a message to b as one frame.
 func appendFrame(b []byte, group state.GroupID, m *raftpb.Message) ([]byte, error) {
 	at := len(b)
-	b = append(b, make([]byte, frameHeader)...)
+	b = append(b, make([]byte, frameHeaderBytes)...)
 	b = binary.BigEndian.AppendUint32(b, uint32(group))
 	b, err := proto.MarshalOptions{}.MarshalAppend(b, m)
 	if err != nil {
 		return b[:at], fmt.Errorf("encode raft message: %w", err)
 	}
-	payload := b[at+frameHeader:]
+	payload := b[at+frameHeaderBytes:]
 	binary.BigEndian.PutUint32(b[at:], uint32(len(payload)))
 	binary.BigEndian.PutUint32(b[at+4:], crc32.Checksum(payload, castagnoli))
 	return b, nil
 }
 
 // maxReusedFrameBytes is the capacity of the largest frame buffer that is reused.
-const keptFrameBytes = 1 << 20
+const maxReusedFrameBytes = 1 << 20
 
 // progressInterval is how often the handler is notified while a large message is arriving. It is shorter than
 // an election timeout.
-const partInterval = 50 * time.Millisecond
+const progressInterval = 50 * time.Millisecond
 
 // frameReader reads frames from a stream.
 type frameReader struct {
 	r io.Reader
 	// onProgress is called every progressInterval while a message is arriving.
-	part func()
+	onProgress func()
 	// payload is the buffer of the last frame, kept for reuse.
 	payload []byte
 }
@@ -71,7 +71,7 @@ func (f *frameReader) next() (group state.GroupID, m *raftpb.Message, err error)
 		return 0, nil, nil
 	}
 	if n < 4 || n > maxFrameBytes {
-		return 0, nil, fmt.Errorf("%w: invalid length %d", errFrame, n)
+		return 0, nil, fmt.Errorf("%w: invalid length %d", errCorruptFrame, n)
 	}
 	if _, err := io.ReadFull(r, h[:]); err != nil {
 		return 0, nil, err
@@ -80,25 +80,25 @@ func (f *frameReader) next() (group state.GroupID, m *raftpb.Message, err error)
 	if err != nil {
 		return 0, nil, err
 	}
-	if f.payload = payload; cap(payload) > keptFrameBytes {
+	if f.payload = payload; cap(payload) > maxReusedFrameBytes {
 		f.payload = nil
 	}
 	if crc32.Checksum(payload, castagnoli) != binary.BigEndian.Uint32(h[:]) {
-		return 0, nil, fmt.Errorf("%w: checksum mismatch", errFrame)
+		return 0, nil, fmt.Errorf("%w: checksum mismatch", errCorruptFrame)
 	}
 	m = &raftpb.Message{}
 	if err := proto.Unmarshal(payload[4:], m); err != nil {
-		return 0, nil, fmt.Errorf("%w: %w", errFrame, err)
+		return 0, nil, fmt.Errorf("%w: %w", errCorruptFrame, err)
 	}
 	return state.GroupID(binary.BigEndian.Uint32(payload)), m, nil
 }
 
 // readPayload reads into b until it holds n bytes.
 func (f *frameReader) readPayload(b []byte, n int) ([]byte, error) {
-	var heard time.Time
+	var lastProgress time.Time
 	for len(b) < n {
 		if len(b) == cap(b) {
-			b = slices.Grow(b, min(n-len(b), frameStep))
+			b = slices.Grow(b, min(n-len(b), frameGrowBytes))
 		}
 		read, err := io.ReadAtLeast(f.r, b[len(b):min(cap(b), n)], 1)
 		if errors.Is(err, io.EOF) {
@@ -107,15 +107,15 @@ func (f *frameReader) readPayload(b []byte, n int) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		if b = b[:len(b)+read]; len(b) == n || f.part == nil {
+		if b = b[:len(b)+read]; len(b) == n || f.onProgress == nil {
 			continue
 		}
 		switch now := time.Now(); {
-		case heard.IsZero():
-			heard = now
-		case now.Sub(heard) >= partInterval:
-			heard = now
-			f.part()
+		case lastProgress.IsZero():
+			lastProgress = now
+		case now.Sub(lastProgress) >= progressInterval:
+			lastProgress = now
+			f.onProgress()
 		}
 	}
 	return b, nil

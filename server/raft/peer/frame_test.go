@@ -83,23 +83,23 @@ func FuzzReadFrame(f *testing.F) {
 }
 
 // The snapshot header lists the voters, so any bit flip in it must be detected.
-func TestLeadDamage(t *testing.T) {
+func TestSnapshotHeaderCorruption(t *testing.T) {
 	kind, index := raftpb.MsgSnap, uint64(7)
 	m := &raftpb.Message{Type: &kind, Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
 		Index: &index, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}},
 	}}}
-	announcement, err := appendAnnouncement(nil, m)
+	announcement, err := appendSnapshotHeader(nil, m)
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := readAnnouncement(bytes.NewReader(announcement))
+	got, err := readSnapshotHeader(bytes.NewReader(announcement))
 	if err != nil || !proto.Equal(got, m) {
 		t.Fatalf("got %v, %v", got, err)
 	}
 	for bit := range len(announcement) * 8 {
 		announcement[bit/8] ^= 1 << (bit % 8)
 		// Hexadecimal digits are case-insensitive.
-		if got, err := readAnnouncement(bytes.NewReader(announcement)); err == nil && !proto.Equal(got, m) {
+		if got, err := readSnapshotHeader(bytes.NewReader(announcement)); err == nil && !proto.Equal(got, m) {
 			t.Fatalf("bit %d: got %v", bit, got)
 		}
 		announcement[bit/8] ^= 1 << (bit % 8)

@@ -39,7 +39,7 @@ func FuzzStream(f *testing.F) {
 		for n := 0; ; {
 			group, m, err := frames.next()
 			if err != nil {
-				if !errors.Is(err, errFrame) && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
+				if !errors.Is(err, errCorruptFrame) && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 					t.Fatalf("offset %d, bits %x: %v", offset, xor, err)
 				}
 				return
@@ -59,31 +59,31 @@ func FuzzStream(f *testing.F) {
 // after it are not consumed.
 func FuzzReadLead(f *testing.F) {
 	snap := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), To: proto.Uint64(2), Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: proto.Uint64(5)}}}
-	f.Add(append(announcement(f, snap), "MSSNAP"...))
-	f.Add(announcement(f, sample(1)))
+	f.Add(append(snapshotHeader(f, snap), "MSSNAP"...))
+	f.Add(snapshotHeader(f, sample(1)))
 	f.Add([]byte("ffffffff"))
 	f.Add([]byte("0000000"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r := bytes.NewReader(b)
-		m, err := readAnnouncement(r)
+		m, err := readSnapshotHeader(r)
 		if err != nil {
-			if !errors.Is(err, errFrame) {
+			if !errors.Is(err, errCorruptFrame) {
 				t.Fatalf("%q: %v", b, err)
 			}
 			return
 		}
-		again := bytes.NewReader(append(announcement(t, m), b[len(b)-r.Len():]...))
-		m2, err := readAnnouncement(again)
+		again := bytes.NewReader(append(snapshotHeader(t, m), b[len(b)-r.Len():]...))
+		m2, err := readSnapshotHeader(again)
 		if err != nil || m.GetType() != raftpb.MsgSnap || !proto.Equal(m, m2) || again.Len() != r.Len() {
 			t.Fatalf("%v was written and %v read, %v", m, m2, err)
 		}
 	})
 }
 
-// snapshotHeader returns the bytes that a sender writes before a snapshot.
-func announcement(t testing.TB, m *raftpb.Message) []byte {
+// snapshotHeaderBytes returns the bytes that a sender writes before a snapshot.
+func snapshotHeader(t testing.TB, m *raftpb.Message) []byte {
 	t.Helper()
-	b, err := appendAnnouncement(nil, m)
+	b, err := appendSnapshotHeader(nil, m)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,7 +19,7 @@ type Group struct {
 }
 
 // ForGroup returns the transport for a Raft group.
-func (t *Transport) In(id state.GroupID) Group { return Group{t, id} }
+func (t *Transport) ForGroup(id state.GroupID) Group { return Group{t, id} }
 
 // message is a Raft message and the group that it belongs to.
 type message struct {
@@ -44,15 +44,15 @@ func (g Group) Call(ctx context.Context, to uint64, kind string, body []byte) ([
 
 // SendSnapshot sends a snapshot, whose MsgSnap is m, and returns once the peer has stored it.
 func (g Group) SendSnapshot(ctx context.Context, m *raftpb.Message, write func(io.Writer) error) error {
-	ended := g.c.Observer.Peer(m.GetTo()).SendsSnapshot()
+	finished := g.cfg.Observer.Peer(m.GetTo()).SnapshotSendStarted()
 	err := g.sendSnapshot(ctx, m, write)
-	ended(err)
+	finished(err)
 	return err
 }
 
 // groupHandler returns the handler of the group that a request is addressed to. If there is none, it writes
 // an error response and returns nil.
-func (t *Transport) groupOf(w http.ResponseWriter, r *http.Request) GroupHandler {
+func (t *Transport) groupHandler(w http.ResponseWriter, r *http.Request) GroupHandler {
 	id := uint64(state.FirstGroup)
 	if text := r.Header.Get(headerGroup); text != "" {
 		var err error
@@ -61,7 +61,7 @@ func (t *Transport) groupOf(w http.ResponseWriter, r *http.Request) GroupHandler
 			return nil
 		}
 	}
-	g := t.c.Handler.Group(state.GroupID(id))
+	g := t.cfg.Handler.Group(state.GroupID(id))
 	if g == nil {
 		http.Error(w, "this member has not opened the group yet", http.StatusServiceUnavailable)
 	}

@@ -13,15 +13,15 @@ import (
 
 // Two groups share a connection, and each receives only its own messages.
 func TestGroupsShareAConnection(t *testing.T) {
-	a, b := newSide(t, 1, 7), newSide(t, 2, 7)
-	b.second = &side{received: make(chan *raftpb.Message, 1000)}
-	a.knows(b)
+	a, b := newTestMember(t, 1, 7), newTestMember(t, 2, 7)
+	b.second = &testMember{received: make(chan *raftpb.Message, 1000)}
+	a.setPeers(b)
 	waitFor(t, "the connection", func() bool { return !a.Connected(2).IsZero() })
-	a.In(3).Send([]*raftpb.Message{heartbeat(1, 2, 3)}) // b does not have this group, which is harmless
-	a.In(2).Send([]*raftpb.Message{heartbeat(1, 2, 22)})
+	a.ForGroup(3).Send([]*raftpb.Message{heartbeat(1, 2, 3)}) // b does not have this group, which is harmless
+	a.ForGroup(2).Send([]*raftpb.Message{heartbeat(1, 2, 22)})
 	a.Send([]*raftpb.Message{heartbeat(1, 2, 11)})
 	for _, want := range []struct {
-		from   *side
+		from   *testMember
 		commit uint64
 	}{{b.second, 22}, {b, 11}} {
 		select {
@@ -34,7 +34,7 @@ func TestGroupsShareAConnection(t *testing.T) {
 		}
 	}
 	b.Transport.mu.Lock()
-	n := len(b.accepted)
+	n := len(b.inbound)
 	b.Transport.mu.Unlock()
 	if n != 1 {
 		t.Errorf("%d connections, want 1", n)
@@ -42,34 +42,34 @@ func TestGroupsShareAConnection(t *testing.T) {
 
 	snapshot := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: proto.Uint64(1), To: proto.Uint64(2)}
 	write := func(w io.Writer) error { _, err := io.WriteString(w, "state"); return err }
-	if err := a.In(2).SendSnapshot(t.Context(), snapshot, write); err != nil {
+	if err := a.ForGroup(2).SendSnapshot(t.Context(), snapshot, write); err != nil {
 		t.Errorf("snapshot: %v", err)
 	}
 	if b.second.snapshot != "state" || b.snapshot != "" {
 		t.Errorf("the first group got the snapshot %q, the second %q", b.snapshot, b.second.snapshot)
 	}
-	if got, err := a.In(2).Call(t.Context(), 2, "kind", []byte("x")); err != nil || string(got) != "kind(x)" {
+	if got, err := a.ForGroup(2).Call(t.Context(), 2, "kind", []byte("x")); err != nil || string(got) != "kind(x)" {
 		t.Errorf("call: %q, %v", got, err)
 	}
 	var refused *CallError
-	if _, err := a.In(3).Call(t.Context(), 2, "kind", nil); !errors.As(err, &refused) || refused.Status != http.StatusServiceUnavailable {
+	if _, err := a.ForGroup(3).Call(t.Context(), 2, "kind", nil); !errors.As(err, &refused) || refused.Status != http.StatusServiceUnavailable {
 		t.Errorf("a call for a group that is not there: %v", err)
 	}
 }
 
 // Only the group whose message is dropped is notified. Otherwise the cost of an unreachable peer would be
 // quadratic in the number of groups.
-func TestOtherGroupsDoNotHearOfADroppedMessage(t *testing.T) {
-	a := newSide(t, 1, 7)
-	a.second = &side{}
+func TestDroppedMessageNotifiesOnlyItsGroup(t *testing.T) {
+	a := newTestMember(t, 1, 7)
+	a.second = &testMember{}
 	a.SetPeers(map[uint64][]string{2: {"http://127.0.0.1:1"}})
-	a.In(2).Send([]*raftpb.Message{heartbeat(1, 2, 1)})
+	a.ForGroup(2).Send([]*raftpb.Message{heartbeat(1, 2, 1)})
 	if first, second := a.lostMessages(), a.second.lostMessages(); first != 0 || second != 1 {
 		t.Errorf("the first group heard of %d lost messages, the second of %d, want 0 and 1", first, second)
 	}
 }
 
-func (s *side) lostMessages() int {
+func (s *testMember) lostMessages() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.unreachable

@@ -25,17 +25,17 @@ type ClusterInfo struct {
 	// SinceMillis is datadir.Marker.SinceMillis, which a new member inherits.
 	SinceMillis int64 `json:"sinceMillis,omitempty"`
 	// Responder describes the responding member. It is nil if that member's version does not report it.
-	Answerer *Answerer `json:"answerer,omitempty"`
+	Responder *Responder `json:"answerer,omitempty"`
 }
 
 // Responder describes the member that responds to a member list request. A member with an empty data
 // directory needs this to decide whether it may participate in Raft.
-type Answerer struct {
+type Responder struct {
 	ID string `json:"id"` // hexadecimal
 	// Empty is set if the member's Raft log holds nothing but the cluster's initial state.
 	Empty bool `json:"empty,omitempty"`
 	// IsLeader is set if the member is the leader, and has confirmed it since receiving the request.
-	Leads bool `json:"leads,omitempty"`
+	IsLeader bool `json:"leads,omitempty"`
 	// Term is the highest Raft term that the member knows.
 	Term uint64 `json:"term"`
 }
@@ -51,24 +51,24 @@ type MemberInfo struct {
 }
 
 // memberListTimeout limits how long a connected peer may take to return the member list.
-const answerTimeout = 3 * time.Second
+const memberListTimeout = 3 * time.Second
 
 // FetchCluster requests the member list from all URLs, and returns the first successful response.
 func FetchCluster(ctx context.Context, d Dialer, urls []string) (info ClusterInfo, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answered := false
-	askAll(ctx, d, urls, func(url string, i ClusterInfo, e error) {
+	succeeded := false
+	fetchAll(ctx, d, urls, func(url string, i ClusterInfo, e error) {
 		switch {
-		case answered: // the remaining requests were canceled
+		case succeeded: // the remaining requests were canceled
 		case e == nil:
-			info, answered = i, true
+			info, succeeded = i, true
 			cancel()
 		default:
 			err = errors.Join(err, fmt.Errorf("%s: %w", url, e))
 		}
 	})
-	if !answered {
+	if !succeeded {
 		return info, fmt.Errorf("fetch the cluster's members: %w", err)
 	}
 	return info, nil
@@ -76,20 +76,20 @@ func FetchCluster(ctx context.Context, d Dialer, urls []string) (info ClusterInf
 
 // fetchAll requests the member list from all URLs, and calls onResult sequentially with each outcome. The
 // requests run concurrently, because an unresolvable host name can take a long time to fail.
-func askAll(ctx context.Context, d Dialer, urls []string, tell func(url string, info ClusterInfo, err error)) {
-	t := d.httpTransport(d.withStalls(snapshotStallTimeout))
+func fetchAll(ctx context.Context, d Dialer, urls []string, onResult func(url string, info ClusterInfo, err error)) {
+	t := d.httpTransport(d.stallDetectingDialer(snapshotStallTimeout))
 	defer t.CloseIdleConnections()
-	t.ResponseHeaderTimeout = answerTimeout
-	client := &http.Client{Transport: t, Timeout: lookupTimeout + answerTimeout}
-	answers := make(chan func(), len(urls))
+	t.ResponseHeaderTimeout = memberListTimeout
+	client := &http.Client{Transport: t, Timeout: lookupTimeout + memberListTimeout}
+	results := make(chan func(), len(urls))
 	for _, u := range urls {
 		go func() {
 			info, err := fetchCluster(ctx, client, d, u)
-			answers <- func() { tell(u, info, err) }
+			results <- func() { onResult(u, info, err) }
 		}()
 	}
 	for range urls {
-		(<-answers)()
+		(<-results)()
 	}
 }
 
@@ -102,7 +102,7 @@ func fetchCluster(ctx context.Context, client *http.Client, d Dialer, url string
 	if err != nil {
 		return ClusterInfo{}, err
 	}
-	tellLevel(req)
+	setLevelHeader(req)
 	resp, err := client.Do(req)
 	if err != nil {
 		return ClusterInfo{}, err
@@ -135,16 +135,16 @@ func (t *Transport) Members(ctx context.Context) (map[uint64][]string, error) {
 	}
 	t.mu.Unlock()
 	members, errs := map[uint64][]string{}, []error(nil)
-	askAll(ctx, t.c.Dialer, urls, func(u string, info ClusterInfo, err error) {
-		if err == nil && info.ClusterID != strconv.FormatUint(t.c.ClusterID, 16) {
-			err = fmt.Errorf("%w: it belongs to cluster %s", ErrForeign, info.ClusterID)
+	fetchAll(ctx, t.cfg.Dialer, urls, func(u string, info ClusterInfo, err error) {
+		if err == nil && info.ClusterID != strconv.FormatUint(t.cfg.ClusterID, 16) {
+			err = fmt.Errorf("%w: it belongs to cluster %s", ErrIDMismatch, info.ClusterID)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("fetch the cluster's members from %s: %w", u, err))
 			return
 		}
 		for _, m := range info.Members {
-			if id, err := strconv.ParseUint(m.ID, 16, 64); err == nil && id != t.c.ID {
+			if id, err := strconv.ParseUint(m.ID, 16, 64); err == nil && id != t.cfg.ID {
 				members[id] = m.PeerURLs
 			}
 		}

@@ -20,7 +20,7 @@ func TestFetchClusterAsksAllAtOnce(t *testing.T) {
 	defer good.Close()
 	began := time.Now()
 	info, err := FetchCluster(t.Context(), Dialer{}, []string{silent.URL, good.URL})
-	if took := time.Since(began); err != nil || info.ClusterID != "7" || took >= answerTimeout {
+	if took := time.Since(began); err != nil || info.ClusterID != "7" || took >= memberListTimeout {
 		t.Errorf("%+v, %v after %v", info, err, took)
 	}
 }

@@ -19,19 +19,19 @@ import (
 
 // suspendedConn is the connection of a process that was suspended: it reads what arrived in the meantime, and
 // ignores deadlines.
-type stoppedConn struct{ net.Conn }
+type suspendedConn struct{ net.Conn }
 
-func (stoppedConn) SetReadDeadline(time.Time) error { return nil }
+func (suspendedConn) SetReadDeadline(time.Time) error { return nil }
 
 // Proposals that a slow link cannot send in time are handed back, since their clients have timed out by then.
 // Other messages never expire.
-func TestLateProposalsComeBack(t *testing.T) {
+func TestExpiredProposalsAreReturned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &side{}
+		a := &testMember{}
 		a.Transport = New(Config{ID: 1, Handler: a, Logger: slog.New(slog.DiscardHandler)})
 		defer a.Close()
-		s := &sender{t: a.Transport, id: 2, observer: a.c.Observer.Peer(2), wake: make(chan struct{}, 1)}
-		s.ctx, s.quit = context.WithCancel(t.Context())
+		s := &sender{transport: a.Transport, id: 2, observer: a.cfg.Observer.Peer(2), wake: make(chan struct{}, 1)}
+		s.ctx, s.cancel = context.WithCancel(t.Context())
 		near, far := net.Pipe()
 		var running sync.WaitGroup
 		running.Go(func() { // keepalives
@@ -40,7 +40,7 @@ func TestLateProposalsComeBack(t *testing.T) {
 			}
 		})
 		running.Go(func() { _ = s.stream(&slowConn{Conn: near}) })
-		defer func() { s.quit(); _ = far.Close(); running.Wait() }()
+		defer func() { s.cancel(); _ = far.Close(); running.Wait() }()
 		synctest.Wait()
 		const proposals = 64
 		begin := time.Now()
@@ -72,15 +72,15 @@ func TestLateProposalsComeBack(t *testing.T) {
 }
 
 // A process that resumes after a long suspension discards the messages that arrived in the meantime.
-func TestNoMessagesFromLongAgo(t *testing.T) {
+func TestStaleMessagesAreDiscarded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &side{received: make(chan *raftpb.Message, 10)}
+		s := &testMember{received: make(chan *raftpb.Message, 10)}
 		s.Transport = New(Config{ID: 1, Handler: s, Logger: slog.New(slog.DiscardHandler)})
 		defer s.Close()
 		near, far := net.Pipe()
 		go func() { _, _ = io.Copy(io.Discard, far) }() // keepalives
 		ended := make(chan error, 1)
-		go func() { ended <- s.receive(stoppedConn{near}, bufio.NewReader(near), 2) }()
+		go func() { ended <- s.receive(suspendedConn{near}, bufio.NewReader(near), 2) }()
 		frame, err := appendFrame(nil, state.FirstGroup, &raftpb.Message{Type: raftpb.MsgProp.Enum()})
 		if err != nil {
 			t.Fatal(err)
@@ -91,7 +91,7 @@ func TestNoMessagesFromLongAgo(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := <-ended; !errors.Is(err, errLate) {
+		if err := <-ended; !errors.Is(err, errStaleStream) {
 			t.Errorf("receive ends with %v", err)
 		}
 		if n := len(s.received); n != 3 {

@@ -17,7 +17,7 @@ const headerLevel = "X-Metastore-Level"
 // ErrTooOld means that the cluster's feature level is higher than this version supports.
 var ErrTooOld = errors.New("this version is too old for the cluster")
 
-func tellLevel(r *http.Request) {
+func setLevelHeader(r *http.Request) {
 	r.Header.Set(headerLevel, strconv.FormatUint(uint64(state.NewestLevel), 10))
 }
 
@@ -26,17 +26,17 @@ func tellLevel(r *http.Request) {
 //
 // Tools such as curl may list the members at any feature level. Like the first release, they send no level;
 // the first release's requests differ from theirs only in Go's default User-Agent.
-func RefusesOlder(w http.ResponseWriter, r *http.Request, used state.Level) bool {
+func RejectIfTooOld(w http.ResponseWriter, r *http.Request, clusterLevel state.Level) bool {
 	if r.URL.Path == PathMembers && !strings.HasPrefix(r.UserAgent(), "Go-http-client/") {
 		return false
 	}
-	known, err := strconv.ParseUint(r.Header.Get(headerLevel), 10, 32)
+	supported, err := strconv.ParseUint(r.Header.Get(headerLevel), 10, 32)
 	if err != nil {
-		known = uint64(state.FirstLevel)
+		supported = uint64(state.FirstLevel)
 	}
-	if known >= uint64(used) {
+	if supported >= uint64(clusterLevel) {
 		return false
 	}
-	http.Error(w, fmt.Sprintf("the cluster is at feature level %d, but your version supports only level %d; run a newer version of MetaStore", used, known), http.StatusUpgradeRequired)
+	http.Error(w, fmt.Sprintf("the cluster is at feature level %d, but your version supports only level %d; run a newer version of MetaStore", clusterLevel, supported), http.StatusUpgradeRequired)
 	return true
 }

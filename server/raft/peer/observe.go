@@ -15,7 +15,7 @@ type Observer interface {
 // goroutines that send and receive, and must not block.
 type PeerObserver interface {
 	// Connected is called when the stream connection to the peer is established or lost.
-	Connected(now bool)
+	Connected(connected bool)
 	// Sent and Received report the bytes of Raft messages. An error means that a message was dropped or a
 	// connection failed.
 	Sent(sizeBytes int, err error)
@@ -24,19 +24,19 @@ type PeerObserver interface {
 	RoundTrip(took time.Duration)
 	// SnapshotSendStarted and SnapshotReceiveStarted are called when a snapshot transfer starts. The returned
 	// function is called when it finishes.
-	SendsSnapshot() (ended func(error))
-	ReceivesSnapshot() (ended func(error))
+	SnapshotSendStarted() (finished func(error))
+	SnapshotReceiveStarted() (finished func(error))
 }
 
-type unobserved struct{}
+type nopObserver struct{}
 
-func (unobserved) Peer(uint64) PeerObserver      { return unobserved{} }
-func (unobserved) Connected(bool)                {}
-func (unobserved) Sent(int, error)               {}
-func (unobserved) Received(int, error)           {}
-func (unobserved) RoundTrip(time.Duration)       {}
-func (unobserved) SendsSnapshot() func(error)    { return func(error) {} }
-func (unobserved) ReceivesSnapshot() func(error) { return func(error) {} }
+func (nopObserver) Peer(uint64) PeerObserver            { return nopObserver{} }
+func (nopObserver) Connected(bool)                      {}
+func (nopObserver) Sent(int, error)                     {}
+func (nopObserver) Received(int, error)                 {}
+func (nopObserver) RoundTrip(time.Duration)             {}
+func (nopObserver) SnapshotSendStarted() func(error)    { return func(error) {} }
+func (nopObserver) SnapshotReceiveStarted() func(error) { return func(error) {} }
 
 // countingReader counts the bytes that are read.
 type countingReader struct {

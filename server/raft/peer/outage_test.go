@@ -11,18 +11,18 @@ import (
 )
 
 // logBuffer is a log that a test can read while it is being written.
-type lines struct {
+type logBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.Write(p)
 }
 
-func (l *lines) has(all ...string) bool {
+func (l *logBuffer) has(all ...string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, text := range all {
@@ -34,11 +34,11 @@ func (l *lines) has(all ...string) bool {
 }
 
 // The log explains why a cluster does not form.
-func TestLogSaysWhyAPeerIsOutOfReach(t *testing.T) {
+func TestUnreachablePeerIsLogged(t *testing.T) {
 	t.Parallel() // the log line appears only after outageLogDelay
-	stranger, own := newSide(t, 2, 0xb), newSide(t, 1, 0xa)
-	var log lines
-	own.c.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	stranger, own := newTestMember(t, 2, 0xb), newTestMember(t, 1, 0xa)
+	var log logBuffer
+	own.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
 	own.SetPeers(map[uint64][]string{2: {stranger.url}, 3: {"http://" + freeport.On("127.0.0.1")}})
 	waitFor(t, "the reasons in the log", func() bool {
 		return log.has("this is cluster b, not a", "--initial-cluster-token", "connection refused", "peer URLs are correct")

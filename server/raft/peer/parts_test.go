@@ -15,9 +15,9 @@ import (
 )
 
 // The handler is notified while a large message is arriving, but not for keepalives and small messages.
-func TestPartsOfALargeMessage(t *testing.T) {
+func TestLargeMessageProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &side{received: make(chan *raftpb.Message, 1)}
+		s := &testMember{received: make(chan *raftpb.Message, 1)}
 		s.Transport = New(Config{ID: 1, Handler: s, Logger: slog.New(slog.DiscardHandler)})
 		defer s.Close()
 		near, far := net.Pipe()

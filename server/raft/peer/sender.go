@@ -29,7 +29,7 @@ const (
 	writeTimeout      = 5 * time.Second
 	// minBackoff and maxBackoff bound the delay between connection attempts. There is no delay after a
 	// connection that lasted at least maxBackoff.
-	minBackoff = endsAfter
+	minBackoff = exitGracePeriod
 	maxBackoff = time.Second
 	// refusedBackoff caps the delay while connections are refused, since attempts are cheap then. These
 	// attempts also show a member that has lost its data that it has peers, in case it originally
@@ -38,86 +38,86 @@ const (
 	// urlSwitchTimeout is how long the connection to a peer's old URLs stays in use while there is none to
 	// its new URLs. It is long enough to connect, but too short to delay an election if the new URLs are
 	// wrong.
-	handOverTimeout = 500 * time.Millisecond
+	urlSwitchTimeout = 500 * time.Millisecond
 )
 
 // errDropped means that a message was dropped because the queue is full or there is no connection.
 var errDropped = errors.New("peer: message dropped")
 
 // errReplaced means that a sender has stopped because another one serves the peer's new URLs.
-var errRetired = errors.New("peer: the peer's URLs have changed")
+var errReplaced = errors.New("peer: the peer's URLs have changed")
 
 // sender owns the outgoing stream connection to one peer.
 type sender struct {
-	t        *Transport
-	id       uint64
-	urls     []string
-	observer PeerObserver
-	quit     context.CancelFunc
-	ctx      context.Context
-	done     chan struct{}
-	wake     chan struct{}
+	transport *Transport
+	id        uint64
+	urls      []string
+	observer  PeerObserver
+	cancel    context.CancelFunc
+	ctx       context.Context
+	done      chan struct{}
+	wake      chan struct{}
 
 	mu sync.Mutex
 	// queue holds the messages to write, oldest first.
-	queue      []queued
+	queue      []queuedMessage
 	queueBytes int
 	// connectedAt is when the connection was established, or zero if there is none.
-	since time.Time
+	connectedAt time.Time
 	// exitEvidence is collected while there is no connection.
-	absence absence
+	exitEvidence exitEvidence
 	// attempts counts the connection attempts, and selects the URL for the next one.
-	next int
+	attempts int
 	// predecessor is the sender for the peer's old URLs, or nil. It carries the messages until this sender is
 	// connected. Lock order: this sender's mu before the predecessor's.
-	old *sender
+	predecessor *sender
 	// draining is set if the sender stops once its queue is empty.
-	retired bool
+	draining bool
 	// outage is owned by the goroutine that executes run.
 	outage outage
 }
 
 // queuedMessage is a message that is waiting to be written.
-type queued struct {
+type queuedMessage struct {
 	message
 	sizeBytes int
-	since     time.Time
+	queuedAt  time.Time
 }
 
 // isExpired reports whether the message is a proposal that is too old to be sent.
-func (q queued) isLate() bool {
-	return q.GetType() == raftpb.MsgProp && time.Since(q.since) > maxProposalWait
+func (q queuedMessage) isExpired() bool {
+	return q.GetType() == raftpb.MsgProp && time.Since(q.queuedAt) > maxProposalWait
 }
 
 // startSender starts a sender. old is the sender for the peer's old URLs, or nil; it still sends the messages
 // in its queue.
 func startSender(t *Transport, id uint64, urls []string, old *sender) *sender {
-	s := &sender{t: t, id: id, urls: urls, old: old, observer: t.c.Observer.Peer(id), done: make(chan struct{}), wake: make(chan struct{}, 1)}
-	s.ctx, s.quit = context.WithCancel(t.ctx)
+	s := &sender{transport: t, id: id, urls: urls, predecessor: old, observer: t.cfg.Observer.Peer(id), done: make(chan struct{}), wake: make(chan struct{}, 1)}
+	s.ctx, s.cancel = context.WithCancel(t.ctx)
 	if old != nil {
 		context.AfterFunc(s.ctx, old.stop)
-		late := time.AfterFunc(t.handOver, s.takeOver)
-		context.AfterFunc(s.ctx, func() { late.Stop() })
+		switchTimer := time.AfterFunc(t.switchTimeout, s.takeOver)
+		context.AfterFunc(s.ctx, func() { switchTimer.Stop() })
 	}
 	go s.run(old)
 	return s
 }
 
-func (s *sender) stop() { s.quit() }
+func (s *sender) stop() { s.cancel() }
 
 func (s *sender) url() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.urls[s.next%len(s.urls)]
+	return s.urls[s.attempts%len(s.urls)]
 }
 
 func (s *sender) connectedSince() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.old != nil {
-		return s.old.connectedSince()
+	if s.predecessor != nil {
+		return s.predecessor.connectedSince()
 	}
-	return s.since
+	return s.connectedAt
 }
 
 // send queues a message, or drops it if the peer is disconnected or too slow.
@@ -126,35 +126,35 @@ func (s *sender) send(m message) {
 		return
 	}
 	s.observer.Sent(0, errDropped)
-	if g := s.t.c.Handler.Group(m.group); g != nil {
+	if g := s.transport.cfg.Handler.Group(m.group); g != nil {
 		g.Unreachable(s.id) // only this group has lost a message
 	}
-	s.giveBack(m)
+	s.returnProposal(m)
 }
 
 // returnProposal hands an unsent proposal back to the handler, because Raft does not resend proposals. It
 // ignores other messages.
-func (s *sender) giveBack(m message) {
+func (s *sender) returnProposal(m message) {
 	if m.GetType() != raftpb.MsgProp {
 		return
 	}
-	if g := s.t.c.Handler.Group(m.group); g != nil {
-		g.Unsent(m.Message)
+	if g := s.transport.cfg.Handler.Group(m.group); g != nil {
+		g.ProposalNotSent(m.Message)
 	}
 }
 
 func (s *sender) enqueue(m message) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.old != nil {
-		return s.old.enqueue(m)
+	if s.predecessor != nil {
+		return s.predecessor.enqueue(m)
 	}
 	size := proto.Size(m.Message)
 	full := len(s.queue) >= maxQueueMessages || s.queueBytes >= maxQueueBytes
-	if full || s.since.IsZero() {
+	if full || s.connectedAt.IsZero() {
 		return false
 	}
-	s.queue = append(s.queue, queued{m, size, time.Now()})
+	s.queue = append(s.queue, queuedMessage{m, size, time.Now()})
 	s.queueBytes += size
 	s.wakeUp()
 	return true
@@ -170,25 +170,25 @@ func (s *sender) wakeUp() {
 // takeOver routes all further messages to this sender. Its predecessor stops after writing its queue.
 func (s *sender) takeOver() {
 	s.mu.Lock()
-	old := s.old
-	s.old = nil
-	down := s.since.IsZero()
+	old := s.predecessor
+	s.predecessor = nil
+	down := s.connectedAt.IsZero()
 	s.mu.Unlock()
 	if old == nil {
 		return
 	}
-	old.retire()
+	old.drain()
 	if down {
 		s.observer.Connected(false) // the predecessor had reported a connection
 	}
 }
 
 // drain stops the sender once its queue is empty, or immediately if it has no connection.
-func (s *sender) retire() {
+func (s *sender) drain() {
 	s.takeOver() // it may still have a predecessor of its own
 	s.mu.Lock()
-	s.retired = true
-	down := s.since.IsZero()
+	s.draining = true
+	down := s.connectedAt.IsZero()
 	s.mu.Unlock()
 	if down {
 		s.stop()
@@ -199,19 +199,19 @@ func (s *sender) retire() {
 
 // dequeue returns the oldest messages, up to about writeChunkBytes. The rest stay in the queue, where
 // proposals can still expire.
-func (s *sender) take() []queued {
+func (s *sender) dequeue() []queuedMessage {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n, bytes := 0, 0
-	for ; n < len(s.queue) && bytes < writePiece; n++ {
+	for ; n < len(s.queue) && bytes < writeChunkBytes; n++ {
 		bytes += s.queue[n].sizeBytes
 	}
-	taken := s.queue[:n]
+	batch := s.queue[:n]
 	s.queueBytes -= bytes
 	if s.queue = s.queue[n:]; len(s.queue) > 0 {
 		s.wakeUp()
 	}
-	return taken
+	return batch
 }
 
 // run keeps reconnecting until stop is called. It returns only after the old sender has stopped.
@@ -233,7 +233,7 @@ func (s *sender) run(old *sender) {
 				backoff = 0
 			}
 		}
-		s.lost(err)
+		s.handleDisconnect(err)
 		select {
 		case <-s.ctx.Done():
 		case <-time.After(backoff):
@@ -246,43 +246,43 @@ func (s *sender) run(old *sender) {
 
 // handleDisconnect handles a lost connection or a failed attempt, and drops the queue. Raft resends what it
 // needs.
-func (s *sender) lost(err error) {
+func (s *sender) handleDisconnect(err error) {
 	s.mu.Lock()
-	was := !s.since.IsZero()
+	wasConnected := !s.connectedAt.IsZero()
 	s.mu.Unlock()
-	if was && !errors.Is(err, errRetired) {
-		s.t.c.Handler.Disconnected(s.id) // before returnProposal, which clears the doubt for proposals that were never sent
+	if wasConnected && !errors.Is(err, errReplaced) {
+		s.transport.cfg.Handler.Disconnected(s.id) // before returnProposal, which clears the doubt for proposals that were never sent
 	}
 	s.mu.Lock()
-	s.since = time.Time{}
-	if was {
-		s.absence = absence{began: time.Now()}
+	s.connectedAt = time.Time{}
+	if wasConnected {
+		s.exitEvidence = exitEvidence{disconnectedAt: time.Now()}
 	} else {
-		s.absence.note(err)
+		s.exitEvidence.recordDial(err)
 	}
 	waiting := s.queue
 	s.queue, s.queueBytes = nil, 0
-	s.next++
-	retired := s.retired
+	s.attempts++
+	draining := s.draining
 	s.mu.Unlock()
 	for _, m := range waiting {
-		s.giveBack(m.message)
+		s.returnProposal(m.message)
 	}
-	if retired {
-		s.quit() // the new sender now reports the peer's state
+	if draining {
+		s.cancel() // the new sender now reports the peer's state
 		return
 	}
-	if was {
+	if wasConnected {
 		s.observer.Connected(false)
 	}
-	if !was && s.ctx.Err() == nil {
-		s.t.reportEnded(s.id)
+	if !wasConnected && s.ctx.Err() == nil {
+		s.transport.checkExited(s.id)
 		s.reportOutage(err)
 	}
-	if was && s.ctx.Err() == nil {
+	if wasConnected && s.ctx.Err() == nil {
 		s.outage = outage{}
-		s.t.c.Logger.Warn("lost connection to peer", "peer", fmt.Sprintf("%x", s.id), "error", err)
-		s.t.c.Handler.Unreachable(s.id)
+		s.transport.cfg.Logger.Warn("lost connection to peer", "peer", fmt.Sprintf("%x", s.id), "error", err)
+		s.transport.cfg.Handler.Unreachable(s.id)
 	}
 }
 
@@ -293,17 +293,17 @@ func (s *sender) stream(conn net.Conn) error {
 	listening := make(chan struct{})
 	go func() {
 		defer close(listening)
-		failed <- listen(conn)
+		failed <- readKeepalives(conn)
 	}()
 	// Closing the connection stops readKeepalives; wait for it to return.
 	defer func() { cancel(); _ = conn.Close(); <-listening }()
 	s.mu.Lock()
-	s.since, s.absence = time.Now(), absence{}
+	s.connectedAt, s.exitEvidence = time.Now(), exitEvidence{}
 	s.mu.Unlock()
 	s.observer.Connected(true)
 	s.takeOver()
 	// Startup scripts wait for this etcd log line.
-	s.t.c.Logger.Info("established TCP streaming connection with remote peer", "local-member-id", fmt.Sprintf("%x", s.t.c.ID), "remote-peer-id", fmt.Sprintf("%x", s.id))
+	s.transport.cfg.Logger.Info("established TCP streaming connection with remote peer", "local-member-id", fmt.Sprintf("%x", s.transport.cfg.ID), "remote-peer-id", fmt.Sprintf("%x", s.id))
 	keepalive := time.NewTicker(keepaliveInterval)
 	defer keepalive.Stop()
 	var buf []byte
@@ -326,15 +326,15 @@ func (s *sender) stream(conn net.Conn) error {
 				return err
 			}
 		}
-		last := s.last()
-		n, err := write(ctx, conn, buf)
+		drained := s.isDrained()
+		n, err := writeChunked(ctx, conn, buf)
 		s.observer.Sent(n, err)
 		if err != nil {
 			return err
 		}
-		if last {
-			s.finish(conn, failed)
-			return errRetired
+		if drained {
+			s.closeGracefully(conn, failed)
+			return errReplaced
 		}
 		if cap(buf) > 8<<20 {
 			buf = nil
@@ -343,31 +343,31 @@ func (s *sender) stream(conn net.Conn) error {
 }
 
 // isDrained reports whether the sender is draining and its queue is empty.
-func (s *sender) last() bool {
+func (s *sender) isDrained() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.retired && len(s.queue) == 0
+	return s.draining && len(s.queue) == 0
 }
 
 // closeGracefully half-closes the connection, so that the peer reads all messages before it closes its side.
-func (s *sender) finish(conn net.Conn, closed <-chan error) {
-	s.quit()
+func (s *sender) closeGracefully(conn net.Conn, closed <-chan error) {
+	s.cancel()
 	half, ok := conn.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
 		return
 	}
 	// This blocks for at most keepaliveTimeout.
-	s.t.c.Logger.Debug("closed the connection to a peer's old URLs", "peer", fmt.Sprintf("%x", s.id), "error", <-closed)
+	s.transport.cfg.Logger.Debug("closed the connection to a peer's old URLs", "peer", fmt.Sprintf("%x", s.id), "error", <-closed)
 }
 
 // encode appends the next queued messages to buf. Expired proposals are returned to the handler instead.
 func (s *sender) encode(buf []byte) ([]byte, error) {
 	var err error
-	taken := s.take()
-	defer clear(taken) // the queue may keep the backing array alive
-	for _, m := range taken {
-		if m.isLate() {
-			s.giveBack(m.message)
+	batch := s.dequeue()
+	defer clear(batch) // the queue may keep the backing array alive
+	for _, m := range batch {
+		if m.isExpired() {
+			s.returnProposal(m.message)
 			continue
 		}
 		if buf, err = appendFrame(buf, m.group, m.Message); err != nil {
@@ -378,7 +378,7 @@ func (s *sender) encode(buf []byte) ([]byte, error) {
 }
 
 // readKeepalives reads the peer's keepalives until they stop or the connection fails.
-func listen(conn net.Conn) error {
+func readKeepalives(conn net.Conn) error {
 	var b [64]byte
 	for {
 		if err := conn.SetReadDeadline(time.Now().Add(keepaliveTimeout)); err != nil {

@@ -27,14 +27,14 @@ func TestReceiverIsSilentAfterTheLastByte(t *testing.T) {
 			}
 			url := serveSnapshots(t, func(conn net.Conn, ended <-chan struct{}) {
 				if vanishes {
-					vanish(t, conn)
+					blackhole(t, conn)
 					<-ended
 					return
 				}
 				time.Sleep(3 * silence) // it writes to its disk
 			})
-			a := newSide(t, 1, 7)
-			a.client = &http.Client{Transport: Dialer{}.httpTransport(Dialer{}.withStalls(silence))}
+			a := newTestMember(t, 1, 7)
+			a.client = &http.Client{Transport: Dialer{}.httpTransport(Dialer{}.stallDetectingDialer(silence))}
 			a.SetPeers(map[uint64][]string{2: {url}})
 			ctx, cancel := context.WithTimeout(t.Context(), 10*silence)
 			defer cancel()
@@ -73,7 +73,7 @@ func serveSnapshots(t *testing.T, store func(conn net.Conn, ended <-chan struct{
 }
 
 // blackhole makes the kernel drop all incoming packets of a connection, so that it acknowledges nothing.
-func vanish(t *testing.T, conn net.Conn) {
+func blackhole(t *testing.T, conn net.Conn) {
 	raw, err := conn.(*net.TCPConn).SyscallConn()
 	if err != nil {
 		t.Error(err)

@@ -9,6 +9,6 @@ import (
 
 // setUserTimeout has an effect only on Linux. Elsewhere, TCP keepalives detect a dead peer, unless data is in
 // flight.
-func endWhenSilent(time.Duration) func(network, address string, raw syscall.RawConn) error {
+func setUserTimeout(time.Duration) func(network, address string, raw syscall.RawConn) error {
 	return nil
 }

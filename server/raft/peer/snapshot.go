@@ -24,11 +24,11 @@ import (
 
 // SendSnapshot sends a snapshot of the first group.
 func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, write func(io.Writer) error) error {
-	return t.In(state.FirstGroup).SendSnapshot(ctx, m, write)
+	return t.ForGroup(state.FirstGroup).SendSnapshot(ctx, m, write)
 }
 
 func (g Group) sendSnapshot(ctx context.Context, m *raftpb.Message, write func(io.Writer) error) error {
-	announcement, err := appendAnnouncement(nil, m)
+	header, err := appendSnapshotHeader(nil, m)
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func (g Group) sendSnapshot(ctx context.Context, m *raftpb.Message, write func(i
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_, err := pw.Write(announcement)
+		_, err := pw.Write(header)
 		if err == nil {
 			err = write(pw)
 		}
@@ -48,26 +48,26 @@ func (g Group) sendSnapshot(ctx context.Context, m *raftpb.Message, write func(i
 	return err
 }
 
-func (t *Transport) acceptSnapshot(w http.ResponseWriter, r *http.Request, from uint64) {
-	group := t.groupOf(w, r)
+func (t *Transport) handleSnapshot(w http.ResponseWriter, r *http.Request, from uint64) {
+	group := t.groupHandler(w, r)
 	if group == nil {
 		return
 	}
-	ended := t.c.Observer.Peer(from).ReceivesSnapshot()
+	finished := t.cfg.Observer.Peer(from).SnapshotReceiveStarted()
 	body := &stallReader{r: r.Body, c: http.NewResponseController(w)}
-	m, err := readAnnouncement(body)
-	defer func() { ended(err) }()
+	m, err := readSnapshotHeader(body)
+	defer func() { finished(err) }()
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
 	if err = group.ReceiveSnapshot(r.Context(), m, body); err != nil {
-		t.c.Logger.Warn("failed to receive a snapshot", "peer", fmt.Sprintf("%x", from), "error", err)
+		t.cfg.Logger.Warn("failed to receive a snapshot", "peer", fmt.Sprintf("%x", from), "error", err)
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 	}
 }
 
-func appendAnnouncement(b []byte, m *raftpb.Message) ([]byte, error) {
+func appendSnapshotHeader(b []byte, m *raftpb.Message) ([]byte, error) {
 	message, err := proto.Marshal(m)
 	if err != nil {
 		return b, fmt.Errorf("encode snapshot message: %w", err)
@@ -76,26 +76,26 @@ func appendAnnouncement(b []byte, m *raftpb.Message) ([]byte, error) {
 	return append(b, message...), nil
 }
 
-func readAnnouncement(r io.Reader) (*raftpb.Message, error) {
+func readSnapshotHeader(r io.Reader) (*raftpb.Message, error) {
 	var h [16]byte
 	if _, err := io.ReadFull(r, h[:]); err != nil {
-		return nil, fmt.Errorf("%w: %w", errFrame, err)
+		return nil, fmt.Errorf("%w: %w", errCorruptFrame, err)
 	}
 	n, err1 := strconv.ParseUint(string(h[:8]), 16, 32)
 	sum, err2 := strconv.ParseUint(string(h[8:]), 16, 32)
-	if err1 != nil || err2 != nil || n > maxAnnouncementBytes {
-		return nil, fmt.Errorf("%w: invalid snapshot header %q", errFrame, h)
+	if err1 != nil || err2 != nil || n > maxSnapshotHeaderBytes {
+		return nil, fmt.Errorf("%w: invalid snapshot header %q", errCorruptFrame, h)
 	}
 	b := make([]byte, n)
 	if _, err := io.ReadFull(r, b); err != nil {
-		return nil, fmt.Errorf("%w: %w", errFrame, err)
+		return nil, fmt.Errorf("%w: %w", errCorruptFrame, err)
 	}
 	if crc32.Checksum(b, castagnoli) != uint32(sum) {
-		return nil, fmt.Errorf("%w: checksum mismatch in the snapshot header", errFrame)
+		return nil, fmt.Errorf("%w: checksum mismatch in the snapshot header", errCorruptFrame)
 	}
 	m := &raftpb.Message{}
 	if err := proto.Unmarshal(b, m); err != nil || m.GetType() != raftpb.MsgSnap {
-		return nil, fmt.Errorf("%w: the snapshot header does not contain a MsgSnap", errFrame)
+		return nil, fmt.Errorf("%w: the snapshot header does not contain a MsgSnap", errCorruptFrame)
 	}
 	return m, nil
 }

@@ -47,9 +47,9 @@ const (
 	maxCallBytes = 1 << 20
 	// maxIdleConnsPerPeer limits the idle connections that are kept for forwarded requests. A follower may
 	// forward hundreds of lease keep-alives concurrently.
-	maxIdleCalls = 1024
+	maxIdleConnsPerPeer = 1024
 	// maxSnapshotHeaderBytes limits the Raft message that precedes a snapshot.
-	maxAnnouncementBytes = 1 << 20
+	maxSnapshotHeaderBytes = 1 << 20
 )
 
 var (
@@ -59,7 +59,7 @@ var (
 	ErrRemoved = errors.New("peer: this member has been removed from the cluster")
 	// ErrIDMismatch means that the member at a peer URL has a different member ID or cluster ID than
 	// expected.
-	ErrForeign = errors.New("peer: a different member or cluster responds at this URL")
+	ErrIDMismatch = errors.New("peer: a different member or cluster responds at this URL")
 )
 
 // GroupHandler receives what peers send to one Raft group. *driver.Driver implements it. Its methods are
@@ -74,7 +74,7 @@ type GroupHandler interface {
 	// Unreachable is called when a message of this group to a peer was dropped.
 	Unreachable(id uint64)
 	// ProposalNotSent hands back a forwarded proposal that was not sent. Raft does not resend it.
-	Unsent(m *raftpb.Message)
+	ProposalNotSent(m *raftpb.Message)
 }
 
 // Handler receives the transport's events that concern all groups, and looks up the handler of each group.
@@ -89,12 +89,12 @@ type Handler interface {
 	Disconnected(id uint64)
 	// MessageInProgress is called periodically while a large message from a peer is arriving, which blocks
 	// that peer's other messages.
-	Arriving(id uint64)
+	MessageInProgress(id uint64)
 	// ProcessExited is called when a peer's process has exited. All messages from that peer have already been
 	// passed to Receive.
-	ProcessEnded(id uint64)
+	ProcessExited(id uint64)
 	// RejectsAsRemoved reports whether to reject a member's requests and tell it that it was removed.
-	Refuses(id uint64) bool
+	RejectsAsRemoved(id uint64) bool
 	// Level returns the cluster's feature level. Members that do not support it are rejected.
 	Level() state.Level
 	// RemovedByPeers is called when a peer reports that this member was removed.
@@ -117,36 +117,36 @@ type Config struct {
 	Observer Observer
 	// OnRestoreMismatch is called for each request that is addressed to this member and rejected only because
 	// its sender was restored from different data; see SameBootstrap. It may be nil.
-	OnOtherData func(from uint64, urls []string)
+	OnRestoreMismatch func(from uint64, urls []string)
 }
 
 // Transport manages a member's connections to its peers, which all groups share. Its own Send, SendSnapshot
 // and Call are for the first group; use ForGroup for the others.
 type Transport struct {
-	c      Config
+	cfg    Config
 	client *http.Client
 	ctx    context.Context
 	cancel context.CancelFunc
 	// switchTimeout is urlSwitchTimeout, except in tests.
-	handOver time.Duration
+	switchTimeout time.Duration
 
 	mu sync.Mutex
 	// peers holds the senders by member ID.
 	peers map[uint64]*sender
 	// inbound maps the stream connections from peers to their member IDs.
-	accepted map[net.Conn]uint64
-	streams  sync.WaitGroup
-	closed   bool
+	inbound map[net.Conn]uint64
+	streams sync.WaitGroup
+	closed  bool
 }
 
 // New returns a transport without peers.
 func New(c Config) *Transport {
 	if c.Observer == nil {
-		c.Observer = unobserved{}
+		c.Observer = nopObserver{}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	t := &Transport{c: c, ctx: ctx, cancel: cancel, handOver: handOverTimeout, peers: map[uint64]*sender{}, accepted: map[net.Conn]uint64{}}
-	t.client = &http.Client{Transport: c.Dialer.httpTransport(c.Dialer.withStalls(snapshotStallTimeout))}
+	t := &Transport{cfg: c, ctx: ctx, cancel: cancel, switchTimeout: urlSwitchTimeout, peers: map[uint64]*sender{}, inbound: map[net.Conn]uint64{}}
+	t.client = &http.Client{Transport: c.Dialer.httpTransport(c.Dialer.stallDetectingDialer(snapshotStallTimeout))}
 	return t
 }
 
@@ -168,7 +168,7 @@ func (t *Transport) SetPeers(urls map[uint64][]string) {
 		}
 	}
 	for id, u := range urls {
-		if id != t.c.ID && t.peers[id] == nil {
+		if id != t.cfg.ID && t.peers[id] == nil {
 			t.peers[id] = startSender(t, id, slices.Clone(u), nil)
 		}
 	}
@@ -176,7 +176,7 @@ func (t *Transport) SetPeers(urls map[uint64][]string) {
 
 // Send queues messages without blocking. A message that cannot be queued is dropped and reported to the
 // handler.
-func (t *Transport) Send(messages []*raftpb.Message) { t.In(state.FirstGroup).Send(messages) }
+func (t *Transport) Send(messages []*raftpb.Message) { t.ForGroup(state.FirstGroup).Send(messages) }
 
 // Connected returns when the connection to a member was established, or the zero time if there is none.
 func (t *Transport) Connected(id uint64) time.Time {
@@ -194,7 +194,7 @@ func (t *Transport) peer(id uint64) *sender {
 
 // Call sends a request to another member and returns its response.
 func (t *Transport) Call(ctx context.Context, to uint64, kind string, body []byte) ([]byte, error) {
-	return t.In(state.FirstGroup).Call(ctx, to, kind, body)
+	return t.ForGroup(state.FirstGroup).Call(ctx, to, kind, body)
 }
 
 func (g Group) post(ctx context.Context, to uint64, path string, body io.Reader) ([]byte, error) {
@@ -203,7 +203,7 @@ func (g Group) post(ctx context.Context, to uint64, path string, body io.Reader)
 	if s == nil {
 		return nil, fmt.Errorf("%w %x", ErrUnknownPeer, to)
 	}
-	client, base, err := t.c.Dialer.clientFor(t.client, s.url())
+	client, base, err := t.cfg.Dialer.clientFor(t.client, s.url())
 	if err != nil {
 		return nil, err
 	}
@@ -211,7 +211,7 @@ func (g Group) post(ctx context.Context, to uint64, path string, body io.Reader)
 	if err != nil {
 		return nil, err
 	}
-	t.identify(req, to)
+	t.setHeaders(req, to)
 	if g.id != state.FirstGroup {
 		req.Header.Set(headerGroup, strconv.FormatUint(uint64(g.id), 10))
 	}
@@ -220,14 +220,14 @@ func (g Group) post(ctx context.Context, to uint64, path string, body io.Reader)
 		return nil, err
 	}
 	defer func() { _ = resp.Body.Close() }() // the outcome is already known
-	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxCallBytes))
+	response, err := io.ReadAll(io.LimitReader(resp.Body, maxCallBytes))
 	if err != nil {
 		return nil, err
 	}
 	if resp.StatusCode != http.StatusOK {
-		return nil, &CallError{Status: resp.StatusCode, Text: string(answer)}
+		return nil, &CallError{Status: resp.StatusCode, Text: string(response)}
 	}
-	return answer, nil
+	return response, nil
 }
 
 // CallError is a peer's error response to a request.
@@ -241,12 +241,12 @@ func (e *CallError) Error() string {
 }
 
 // setHeaders sets the headers that every request to a peer carries.
-func (t *Transport) identify(req *http.Request, to uint64) {
-	req.Header.Set(headerCluster, strconv.FormatUint(t.c.ClusterID, 16))
-	req.Header.Set(headerFrom, strconv.FormatUint(t.c.ID, 16))
+func (t *Transport) setHeaders(req *http.Request, to uint64) {
+	req.Header.Set(headerCluster, strconv.FormatUint(t.cfg.ClusterID, 16))
+	req.Header.Set(headerFrom, strconv.FormatUint(t.cfg.ID, 16))
 	req.Header.Set(headerTo, strconv.FormatUint(to, 16))
-	req.Header.Set(headerURLs, strings.Join(t.c.URLs, ","))
-	tellLevel(req)
+	req.Header.Set(headerURLs, strings.Join(t.cfg.URLs, ","))
+	setLevelHeader(req)
 }
 
 // Close closes all connections and waits for their goroutines to exit.
@@ -259,7 +259,7 @@ func (t *Transport) Close() {
 		senders = append(senders, s)
 	}
 	clear(t.peers)
-	for c := range t.accepted {
+	for c := range t.inbound {
 		_ = c.Close() // this makes its reader return
 	}
 	t.mu.Unlock()

@@ -24,9 +24,9 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // testMember is one member's transport behind a real listener.
-type side struct {
+type testMember struct {
 	// second handles the second group, and is nil if there is none.
-	second *side
+	second *testMember
 	*Transport
 	url      string
 	server   *http.Server
@@ -45,9 +45,9 @@ type side struct {
 	level          state.Level
 }
 
-func (s *side) Receive(m *raftpb.Message) { s.received <- m }
+func (s *testMember) Receive(m *raftpb.Message) { s.received <- m }
 
-func (s *side) ReceiveSnapshot(_ context.Context, _ *raftpb.Message, r io.Reader) error {
+func (s *testMember) ReceiveSnapshot(_ context.Context, _ *raftpb.Message, r io.Reader) error {
 	b, err := io.ReadAll(r)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -55,7 +55,7 @@ func (s *side) ReceiveSnapshot(_ context.Context, _ *raftpb.Message, r io.Reader
 	return err
 }
 
-func (s *side) Call(_ context.Context, kind string, body []byte) ([]byte, error) {
+func (s *testMember) Call(_ context.Context, kind string, body []byte) ([]byte, error) {
 	if kind == "bad/kind" {
 		return nil, errors.New("refused")
 	}
@@ -63,7 +63,7 @@ func (s *side) Call(_ context.Context, kind string, body []byte) ([]byte, error)
 }
 
 // Group implements Handler. The second group, if there is one, is another testMember.
-func (s *side) Group(id state.GroupID) GroupHandler {
+func (s *testMember) Group(id state.GroupID) GroupHandler {
 	switch {
 	case id == state.FirstGroup:
 		return s
@@ -73,75 +73,75 @@ func (s *side) Group(id state.GroupID) GroupHandler {
 	return nil
 }
 
-func (s *side) Unreachable(uint64) {
+func (s *testMember) Unreachable(uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.unreachable++
 }
 
-func (s *side) Disconnected(uint64) {
+func (s *testMember) Disconnected(uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.disconnected++
 }
 
-func (s *side) Arriving(uint64) {
+func (s *testMember) MessageInProgress(uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.parts++
 }
 
-func (s *side) ProcessEnded(id uint64) {
+func (s *testMember) ProcessExited(id uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ended = append(s.ended, id)
 }
 
-func (s *side) Unsent(m *raftpb.Message) {
+func (s *testMember) ProposalNotSent(m *raftpb.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.unsent = append(s.unsent, m)
 }
 
-func (s *side) Level() state.Level {
+func (s *testMember) Level() state.Level {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.level
 }
 
-func (s *side) Refuses(id uint64) bool {
+func (s *testMember) RejectsAsRemoved(id uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.removed[id]
 }
 
-func (s *side) LearnURLs(id uint64, urls []string) {
+func (s *testMember) LearnURLs(id uint64, urls []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.met[id] = urls
 }
 
-func (s *side) RemovedByPeers() {
+func (s *testMember) RemovedByPeers() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.removedByPeers = true
 }
 
-func newSide(t *testing.T, id, cluster uint64) *side {
+func newTestMember(t *testing.T, id, cluster uint64) *testMember {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newSideAt(t, id, cluster, l, "http://"+l.Addr().String())
+	return newTestMemberAt(t, id, cluster, l, "http://"+l.Addr().String())
 }
 
-func newSideAt(t *testing.T, id, cluster uint64, l net.Listener, url string) *side {
+func newTestMemberAt(t *testing.T, id, cluster uint64, l net.Listener, url string) *testMember {
 	t.Helper()
-	s := &side{url: url, received: make(chan *raftpb.Message, 1000), removed: map[uint64]bool{}, met: map[uint64][]string{}}
+	s := &testMember{url: url, received: make(chan *raftpb.Message, 1000), removed: map[uint64]bool{}, met: map[uint64][]string{}}
 	s.Transport = New(Config{ID: id, ClusterID: cluster, Handler: s, Logger: slog.New(slog.DiscardHandler)})
 	mux := http.NewServeMux()
-	s.Routes(mux)
+	s.RegisterRoutes(mux)
 	s.server = &http.Server{Handler: mux, ReadHeaderTimeout: time.Second}
 	done := make(chan struct{})
 	go func() { defer close(done); _ = s.server.Serve(l) }()
@@ -153,10 +153,10 @@ func newSideAt(t *testing.T, id, cluster uint64, l net.Listener, url string) *si
 	return s
 }
 
-func (s *side) knows(others ...*side) {
+func (s *testMember) setPeers(others ...*testMember) {
 	urls := map[uint64][]string{}
 	for _, o := range others {
-		urls[o.c.ID] = []string{o.url}
+		urls[o.cfg.ID] = []string{o.url}
 	}
 	s.SetPeers(urls)
 }
@@ -179,14 +179,14 @@ func heartbeat(from, to, commit uint64) *raftpb.Message {
 // socket's name in place of a host.
 func TestPeersOnSockets(t *testing.T) {
 	t.Chdir(t.TempDir())
-	a := newSide(t, 1, 7)
+	a := newTestMember(t, 1, 7)
 	for id, url := range map[uint64]string{2: "unix://" + filepath.Join(t.TempDir(), "b.sock"), 3: "unix://localhost:1"} {
 		l, err := net.Listen("unix", strings.TrimPrefix(url, "unix://"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		b := newSideAt(t, id, 7, l, url)
-		a.knows(b)
+		b := newTestMemberAt(t, id, 7, l, url)
+		a.setPeers(b)
 		waitFor(t, "the connection", func() bool { return !a.Connected(id).IsZero() })
 		a.Send([]*raftpb.Message{heartbeat(1, id, 5)})
 		select {
@@ -204,8 +204,8 @@ func TestPeersOnSockets(t *testing.T) {
 }
 
 func TestMessagesArriveInOrder(t *testing.T) {
-	a, b := newSide(t, 1, 7), newSide(t, 2, 7)
-	a.knows(b)
+	a, b := newTestMember(t, 1, 7), newTestMember(t, 2, 7)
+	a.setPeers(b)
 	waitFor(t, "the connection", func() bool { return !a.Connected(2).IsZero() })
 	for i := range uint64(500) {
 		a.Send([]*raftpb.Message{heartbeat(1, 2, i)})
@@ -223,8 +223,8 @@ func TestMessagesArriveInOrder(t *testing.T) {
 }
 
 func TestSnapshotAndCall(t *testing.T) {
-	a, b := newSide(t, 1, 7), newSide(t, 2, 7)
-	a.knows(b)
+	a, b := newTestMember(t, 1, 7), newTestMember(t, 2, 7)
+	a.setPeers(b)
 	m := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: proto.Uint64(1), To: proto.Uint64(2)}
 	content := strings.Repeat("snapshot", 100_000)
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -252,19 +252,19 @@ func TestSnapshotAndCall(t *testing.T) {
 	}
 }
 
-func TestStrangersAreRefused(t *testing.T) {
-	b := newSide(t, 2, 7)
-	foreign := newSide(t, 1, 8)
-	foreign.knows(b)
+func TestUnknownSendersAreRejected(t *testing.T) {
+	b := newTestMember(t, 2, 7)
+	foreign := newTestMember(t, 1, 8)
+	foreign.setPeers(b)
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	var refused *CallError
 	if _, err := foreign.Transport.Call(ctx, 2, "x", nil); !errors.As(err, &refused) || refused.Status != http.StatusPreconditionFailed {
 		t.Fatalf("a member of another cluster: %v", err)
 	}
-	gone := newSide(t, 3, 7)
+	gone := newTestMember(t, 3, 7)
 	b.removed[3] = true
-	gone.knows(b)
+	gone.setPeers(b)
 	waitFor(t, "word of its removal", func() bool {
 		gone.mu.Lock()
 		defer gone.mu.Unlock()
@@ -276,8 +276,8 @@ func TestStrangersAreRefused(t *testing.T) {
 }
 
 func TestMembersOfOlderVersionsAreRefused(t *testing.T) {
-	a, b := newSide(t, 1, 7), newSide(t, 2, 7)
-	a.knows(b)
+	a, b := newTestMember(t, 1, 7), newTestMember(t, 2, 7)
+	a.setPeers(b)
 	waitFor(t, "a connection at a level that both know", func() bool { return !a.Connected(2).IsZero() })
 	b.mu.Lock()
 	b.level = state.NewestLevel + 1
@@ -293,11 +293,11 @@ func TestMembersOfOlderVersionsAreRefused(t *testing.T) {
 // A member that lost its data and started a new cluster at the newest feature level must still
 // notice the older members of its real cluster.
 func TestRefusedOlderMemberIsReported(t *testing.T) {
-	a, b := newSide(t, 1, 7), newSide(t, 2, 7)
+	a, b := newTestMember(t, 1, 7), newTestMember(t, 2, 7)
 	b.mu.Lock()
 	b.level = state.NewestLevel + 1
 	b.mu.Unlock()
-	a.knows(b)
+	a.setPeers(b)
 	waitFor(t, "the report of the refused member", func() bool {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -308,11 +308,11 @@ func TestRefusedOlderMemberIsReported(t *testing.T) {
 
 // A peer that comes back is reconnected, and then receives messages again.
 func TestReconnect(t *testing.T) {
-	a, b := newSide(t, 1, 7), newSide(t, 2, 7)
-	a.knows(b)
+	a, b := newTestMember(t, 1, 7), newTestMember(t, 2, 7)
+	a.setPeers(b)
 	waitFor(t, "the connection", func() bool { return !a.Connected(2).IsZero() })
 	b.Transport.mu.Lock()
-	for c := range b.accepted {
+	for c := range b.inbound {
 		_ = c.Close()
 	}
 	b.Transport.mu.Unlock()

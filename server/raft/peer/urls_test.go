@@ -10,7 +10,7 @@ import (
 )
 
 // alsoAt also serves the member at a second address, and returns that URL.
-func (s *side) alsoAt(t *testing.T) string {
+func (s *testMember) alsoAt(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -24,11 +24,11 @@ func (s *side) alsoAt(t *testing.T) string {
 
 // An accepted message arrives even if the peer's URL changes at that moment. This matters
 // because forwarded proposals are sent only once.
-func TestAnotherURLLosesNothing(t *testing.T) {
-	a, b := newSide(t, 1, 7), newSide(t, 2, 7)
-	a.handOver = time.Minute // connecting may be slow on a busy machine
+func TestURLChangeLosesNoMessages(t *testing.T) {
+	a, b := newTestMember(t, 1, 7), newTestMember(t, 2, 7)
+	a.switchTimeout = time.Minute // connecting may be slow on a busy machine
 	urls := []string{b.alsoAt(t), b.url}
-	a.knows(b)
+	a.setPeers(b)
 	waitFor(t, "the connection", func() bool { return !a.Connected(2).IsZero() })
 	sent := map[uint64]bool{}
 	for i := range uint64(600) {
@@ -52,14 +52,14 @@ func TestAnotherURLLosesNothing(t *testing.T) {
 	waitFor(t, "the end of the connections to old URLs", func() bool {
 		b.Transport.mu.Lock()
 		defer b.Transport.mu.Unlock()
-		return len(b.accepted) == 1
+		return len(b.inbound) == 1
 	})
 }
 
 // Unreachable new URLs show up as a lost connection, no later than an election would notice.
-func TestAnotherURLThatLeadsNowhere(t *testing.T) {
-	a, b := newSide(t, 1, 7), newSide(t, 2, 7)
-	a.knows(b)
+func TestURLChangeToUnreachableAddress(t *testing.T) {
+	a, b := newTestMember(t, 1, 7), newTestMember(t, 2, 7)
+	a.setPeers(b)
 	waitFor(t, "the connection", func() bool { return !a.Connected(2).IsZero() })
 	began := time.Now()
 	a.SetPeers(map[uint64][]string{2: {"http://127.0.0.1:1"}})
@@ -67,16 +67,16 @@ func TestAnotherURLThatLeadsNowhere(t *testing.T) {
 		t.Error("the connection was given up at once")
 	}
 	waitFor(t, "the loss", func() bool { return a.Connected(2).IsZero() })
-	if took := time.Since(began); took > 4*handOverTimeout {
+	if took := time.Since(began); took > 4*urlSwitchTimeout {
 		t.Errorf("it took %s", took)
 	}
-	a.knows(b)
+	a.setPeers(b)
 	waitFor(t, "the way back", func() bool { return !a.Connected(2).IsZero() })
 }
 
 // Proposals, which Raft does not resend, are handed back when there is no connection.
-func TestUnsentProposalsComeBack(t *testing.T) {
-	a := newSide(t, 1, 7)
+func TestUnsentProposalsAreReturned(t *testing.T) {
+	a := newTestMember(t, 1, 7)
 	a.SetPeers(map[uint64][]string{2: {"http://127.0.0.1:1"}})
 	p := &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: proto.Uint64(1), To: proto.Uint64(2)}
 	a.Send([]*raftpb.Message{heartbeat(1, 2, 1), p})

@@ -19,7 +19,7 @@ type Applier struct {
 	events    Events
 	// skipPrevKV reports whether no watcher needs the previous key-value pairs in a keyspace's upcoming
 	// events.
-	skipsPrevs func(state.KeyspaceID) bool
+	skipPrevKV func(state.KeyspaceID) bool
 }
 
 // Events receives the watch events of applied entries.
@@ -28,12 +28,12 @@ type Events interface {
 	// the revision is readable (invariant 5 in ARCHITECTURE.md).
 	Publish([]state.RevisionEvents)
 	// NeedsPrevKV reports whether upcoming events must include the previous key-value pair.
-	WantsPrevs() bool
+	NeedsPrevKV() bool
 	// PublishKeyspaces receives the events of all other keyspaces, and the keyspaces that were deleted.
-	PublishOthers(events []state.KeyspaceEvents, deleted []*state.Keyspace)
+	PublishKeyspaces(events []state.KeyspaceEvents, deleted []*state.Keyspace)
 	// KeyspaceNeedsPrevKV reports whether upcoming events of a keyspace other than the default one must
 	// include the previous key-value pair.
-	OtherWantsPrevs(id state.KeyspaceID) bool
+	KeyspaceNeedsPrevKV(id state.KeyspaceID) bool
 }
 
 // Applied is the result of Applier.Apply, which the raft goroutine passes to Replica.ApplyDone.
@@ -53,36 +53,36 @@ type Applied struct {
 func (r *Replica) Applier(events Events) *Applier {
 	return &Applier{
 		machine: r.storage.machine, events: events, proposals: r.Proposals, reads: r.Reads,
-		skipsPrevs: func(id state.KeyspaceID) bool {
+		skipPrevKV: func(id state.KeyspaceID) bool {
 			if id == state.DefaultKeyspace {
-				return !events.WantsPrevs()
+				return !events.NeedsPrevKV()
 			}
-			return !events.OtherWantsPrevs(id)
+			return !events.KeyspaceNeedsPrevKV(id)
 		},
 	}
 }
 
 // proposalID identifies the proposal that an entry came from.
-type identity struct {
-	origin state.Origin
-	seq    uint64
-	change bool
+type proposalID struct {
+	origin       state.Origin
+	seq          uint64
+	isConfChange bool
 }
 
 // Apply applies a batch of committed entries. An error means that the engine failed or an entry cannot be
 // decoded, and the member must stop.
 func (a *Applier) Apply(w *Apply) (Applied, error) {
 	entries := make([]state.Entry, len(w.Entries))
-	ids := make([]identity, len(w.Entries))
+	ids := make([]proposalID, len(w.Entries))
 	for i, e := range w.Entries {
 		var err error
 		if entries[i], ids[i], err = decodeEntry(e); err != nil {
 			return Applied{}, fmt.Errorf("decode entry %d: %w", e.GetIndex(), err)
 		}
-		entries[i].Unanswered = !a.proposals.awaits(ids[i])
+		entries[i].NoWaiter = !a.proposals.hasWaiters(ids[i])
 	}
 	m := a.machine.Load()
-	m.SkipPrevValues(a.skipsPrevs)
+	m.SkipPrevValues(a.skipPrevKV)
 	done := Applied{Index: entries[len(entries)-1].Index}
 	for len(entries) > 0 {
 		out, err := m.Apply(entries)
@@ -93,21 +93,21 @@ func (a *Applier) Apply(w *Apply) (Applied, error) {
 		a.publish(out, entries[:n], ids[:n], &done)
 		entries, ids = entries[n:], ids[n:]
 	}
-	done.Superseded = a.proposals.superseded(done.Index)
+	done.Superseded = a.proposals.requeueSuperseded(done.Index)
 	a.reads.advance(done.Index)
 	return done, nil
 }
 
 // publish publishes the events of an engine batch and completes its proposals.
-func (a *Applier) publish(out state.Outcome, entries []state.Entry, ids []identity, done *Applied) {
+func (a *Applier) publish(out state.Outcome, entries []state.Entry, ids []proposalID, done *Applied) {
 	if len(out.Events) > 0 {
 		a.events.Publish(out.Events)
 	}
 	if len(out.Keyspaces)+len(out.Deleted) > 0 {
-		a.events.PublishOthers(out.Keyspaces, out.Deleted)
+		a.events.PublishKeyspaces(out.Keyspaces, out.Deleted)
 	}
 	for i, e := range entries {
-		a.answer(ids[i], e, out.Entries[i])
+		a.completeProposal(ids[i], e, out.Entries[i])
 		for _, c := range e.Commands {
 			done.MembersUpdated = done.MembersUpdated || c.Kind == state.KindMemberUpdate
 		}
@@ -123,13 +123,13 @@ func (a *Applier) Installed(index uint64) {
 	a.reads.advance(index)
 }
 
-func (a *Applier) answer(id identity, e state.Entry, r state.EntryResult) {
+func (a *Applier) completeProposal(id proposalID, e state.Entry, r state.EntryResult) {
 	if e.Change == nil && len(e.Commands) == 0 {
 		return
 	}
 	a.proposals.resolve(id.origin, id.seq, func(i int) Reply {
 		reply := Reply{Term: e.Term, Index: e.Index}
-		if id.change {
+		if id.isConfChange {
 			reply.Change = r.Change
 		} else {
 			reply.Result = r.Results[i]
@@ -138,9 +138,9 @@ func (a *Applier) answer(id identity, e state.Entry, r state.EntryResult) {
 	})
 }
 
-func decodeEntry(e *raftpb.Entry) (state.Entry, identity, error) {
+func decodeEntry(e *raftpb.Entry) (state.Entry, proposalID, error) {
 	out := state.Entry{Index: e.GetIndex(), Term: e.GetTerm()}
-	var id identity
+	var id proposalID
 	var err error
 	switch {
 	case e.GetType() == raftpb.EntryConfChange:
@@ -150,7 +150,7 @@ func decodeEntry(e *raftpb.Entry) (state.Entry, identity, error) {
 		}
 		var c state.MemberChange
 		id.origin, id.seq, c, err = decodeChange(cc.GetContext())
-		id.change = true
+		id.isConfChange = true
 		out.Change = &c
 	case e.GetType() != raftpb.EntryNormal:
 		err = fmt.Errorf("unknown entry type %s", e.GetType())

@@ -19,20 +19,20 @@ import (
 //
 // Followers report their applied index in the Index field of every heartbeat response, which Raft does not
 // use there. Older versions omit it, and so are never chosen.
-type applyHang struct {
+type applyStallDetector struct {
 	electionTicks int
 	// peerApplied holds the applied index of each member that has responded to this leader, or 0 if the
 	// member does not report it.
-	others map[uint64]uint64
+	peerApplied map[uint64]uint64
 	// applied is this member's applied index at the last tick. targetIndex is the last index that it could
 	// have applied when it stalled, or 0 if it is not stalled.
-	applied, until uint64
+	applied, targetIndex uint64
 	// ticks counts the ticks since another voter was first known to have applied targetIndex.
 	ticks int
 }
 
 // attachAppliedIndex adds this member's applied index to a heartbeat response.
-func (r *Replica) tellApplied(m *raftpb.Message) {
+func (r *Replica) attachAppliedIndex(m *raftpb.Message) {
 	applied, _ := r.storage.machine.Load().Applied()
 	m.Index = proto.Uint64(applied)
 }
@@ -40,37 +40,37 @@ func (r *Replica) tellApplied(m *raftpb.Message) {
 // MayHaveApplied reports whether a member has responded to this leader, and either has applied index or does
 // not report its applied index.
 func (r *Replica) MayHaveApplied(id, index uint64) bool {
-	applied, answered := r.applyHang.others[id]
+	applied, answered := r.applyStall.peerApplied[id]
 	return answered && (applied == 0 || applied >= index)
 }
 
-func (h *applyHang) tick(r *Replica) {
+func (d *applyStallDetector) tick(r *Replica) {
 	if !r.isLeader {
-		clear(h.others)
+		clear(d.peerApplied)
 	}
 	applied, _ := r.storage.machine.Load().Applied()
 	// An entry can be applied only once it is in this member's WAL. A stalled WAL is handled by
 	// diskStallDetector.
-	possible := min(r.node.BasicStatus().GetCommit(), r.storage.log.LastIndex())
-	if !r.isLeader || applied != h.applied || applied >= possible || r.hang.is() {
-		h.applied, h.until, h.ticks = applied, 0, 0
+	applicable := min(r.node.BasicStatus().GetCommit(), r.storage.log.LastIndex())
+	if !r.isLeader || applied != d.applied || applied >= applicable || r.diskStall.isStalled() {
+		d.applied, d.targetIndex, d.ticks = applied, 0, 0
 		return
 	}
-	if h.until == 0 {
-		h.until = possible
+	if d.targetIndex == 0 {
+		d.targetIndex = applicable
 	}
-	able := r.otherVoters(h.until, func(id, _ uint64) uint64 { return h.others[id] })
-	if len(able) == 0 {
+	candidates := r.votersAtIndex(d.targetIndex, func(id, _ uint64) uint64 { return d.peerApplied[id] })
+	if len(candidates) == 0 {
 		return
 	}
-	h.ticks++
+	d.ticks++
 	// Raft accepts no writes during a transfer, and aborts it after an election timeout. Attempts therefore
 	// back off, to 1, 2, 4, 8, ... election timeouts.
-	timeouts := h.ticks / h.electionTicks
-	if h.ticks%h.electionTicks != 0 || bits.OnesCount(uint(timeouts)) != 1 {
+	timeouts := d.ticks / d.electionTicks
+	if d.ticks%d.electionTicks != 0 || bits.OnesCount(uint(timeouts)) != 1 {
 		return
 	}
-	to := able[bits.TrailingZeros(uint(timeouts))%len(able)]
+	to := candidates[bits.TrailingZeros(uint(timeouts))%len(candidates)]
 	r.logger.Warn("apply is stalled; transferring leadership to another member", "member", idString(r.id), "to", idString(to))
 	r.TransferLeader(to)
 }

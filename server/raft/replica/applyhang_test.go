@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-func (g *group) put(by *Replica) {
+func (g *testCluster) put(by *Replica) {
 	g.t.Helper()
 	if _, err := by.Proposals.Add(put("a")); err != nil {
 		g.t.Fatal(err)
@@ -18,7 +18,7 @@ func (g *group) put(by *Replica) {
 
 // A leader whose apply is stalled transfers leadership to the member that has applied the most, and does not
 // regain it when it resumes.
-func TestLeaderWhoseApplyingHangsHandsOver(t *testing.T) {
+func TestApplyStallTransfersLeadership(t *testing.T) {
 	for _, n := range []int{3, 5} {
 		t.Run(fmt.Sprintf("%d members", n), func(t *testing.T) {
 			g := newGroup(t, n)
@@ -72,7 +72,7 @@ func TestLeaderStaysWhileAllApplySlowly(t *testing.T) {
 }
 
 // Older versions do not report their applied index, and the leader does not guess it.
-func TestLeaderStaysWhereNobodyTellsWhatIsApplied(t *testing.T) {
+func TestLeaderStaysWithoutAppliedIndexReports(t *testing.T) {
 	g := newGroup(t, 3)
 	g.startApplying()
 	g.seen = func(m *raftpb.Message) {
@@ -89,14 +89,14 @@ func TestLeaderStaysWhereNobodyTellsWhatIsApplied(t *testing.T) {
 }
 
 // Raft accepts no writes during a leadership transfer, so failed attempts back off.
-func TestLeaderTriesToHandOverLessAndLess(t *testing.T) {
+func TestApplyStallTransfersBackOff(t *testing.T) {
 	g := newGroup(t, 3)
 	g.startApplying()
-	leader, able, other := g.members[0], g.members[1], g.members[2]
+	leader, candidates, other := g.members[0], g.members[1], g.members[2]
 	g.slow[leader], g.slow[other] = true, true
 	g.put(other)
 	g.tick(3) // able reports that it has applied this
-	g.hanging[able] = nil
+	g.hanging[candidates] = nil
 	g.put(other)
 	trying, ticks := 0, 320
 	for range ticks {

@@ -14,14 +14,14 @@ import (
 // A follower gets an empty MsgApp at index 0 from its leader, and responds with its commit index, after which
 // a new leader may send the large message a second time. A leader gets a rejection of an append that it never
 // sent.
-func (r *Replica) Arriving(from uint64) error {
+func (r *Replica) MessageInProgress(from uint64) error {
 	s := r.node.Status()
 	m := &raftpb.Message{From: &from, To: &r.id, Term: new(s.GetTerm())}
-	switch progress, follows := s.Progress[from]; {
+	switch progress, isTracked := s.Progress[from]; {
 	case s.RaftState == raft.StateFollower && s.Lead == from:
 		m.Type = raftpb.MsgApp.Enum()
-	case follows: // only a leader tracks progress
-		m.Type, m.Reject, m.Index = raftpb.MsgAppResp.Enum(), new(true), new(neverSent(progress))
+	case isTracked: // only a leader tracks progress
+		m.Type, m.Reject, m.Index = raftpb.MsgAppResp.Enum(), new(true), new(staleRejectIndex(progress))
 	default:
 		return nil
 	}
@@ -29,7 +29,7 @@ func (r *Replica) Arriving(from uint64) error {
 }
 
 // staleRejectIndex returns an index for which Raft ignores a rejected append as stale.
-func neverSent(p tracker.Progress) uint64 {
+func staleRejectIndex(p tracker.Progress) uint64 {
 	if p.State == tracker.StateReplicate {
 		return 0 // not above the follower's match index
 	}

@@ -11,12 +11,12 @@ import (
 func TestLargeMessageCountsAsHeartbeat(t *testing.T) {
 	for _, arrives := range []bool{true, false} {
 		follower := newReplicaWith(t, func(c *Config) { c.ID = 2 }, 1, 2, 3)
-		hear(t, follower, 1, 2)
+		followLeader(t, follower, 1, 2)
 		answers := 0
 		for range 100 {
 			follower.Tick()
 			if arrives {
-				if err := follower.Arriving(1); err != nil {
+				if err := follower.MessageInProgress(1); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -48,7 +48,7 @@ func TestLargeMessageCountsAsHeartbeat(t *testing.T) {
 		for range 100 {
 			leader.Tick()
 			if arrives {
-				if err := leader.Arriving(3); err != nil {
+				if err := leader.MessageInProgress(3); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -21,34 +21,34 @@ func (r *Replica) proposeChanges() {
 	}
 	s := r.node.BasicStatus()
 	if s.RaftState != raft.StateLeader {
-		r.Proposals.refuseChanges()
+		r.Proposals.rejectChanges()
 		return
 	}
-	if r.appliedTerm != s.GetTerm() || s.Applied < r.lastChange {
+	if r.appliedTerm != s.GetTerm() || s.Applied < r.lastChangeIndex {
 		return // retry in a later step
 	}
 	context, change, seq := r.Proposals.takeChange()
 	switch {
 	case context == nil:
 	case r.node.ProposeConfChange(confChange(*change, context)) != nil:
-		r.Proposals.takeBackChange(seq)
+		r.Proposals.requeueChange(seq)
 	default:
-		r.newChange = seq
+		r.proposedChangeSeq = seq
 	}
 }
 
 // trackConfChanges looks for membership changes in an append. After Raft has rejected a change because of its
 // size, it still considers that change pending, so it replaces the next one with an empty entry. The replaced
 // change is proposed again once the empty entry is applied.
-func (r *Replica) noteChanges(entries []*raftpb.Entry) {
+func (r *Replica) trackConfChanges(entries []*raftpb.Entry) {
 	for _, e := range entries {
 		if e.GetType() == raftpb.EntryConfChange {
-			r.lastChange, r.newChange = e.GetIndex(), 0
+			r.lastChangeIndex, r.proposedChangeSeq = e.GetIndex(), 0
 		}
 	}
-	if r.newChange != 0 && len(entries) > 0 {
-		r.Proposals.takeBackChange(r.newChange)
-		r.lastChange, r.newChange = entries[len(entries)-1].GetIndex(), 0
+	if r.proposedChangeSeq != 0 && len(entries) > 0 {
+		r.Proposals.requeueChange(r.proposedChangeSeq)
+		r.lastChangeIndex, r.proposedChangeSeq = entries[len(entries)-1].GetIndex(), 0
 	}
 }
 
@@ -64,7 +64,7 @@ func (r *Replica) delayMemberChange(w *Work) {
 	w.Append.Write.Durable = true
 	w.Append.durable = make(chan struct{})
 	w.Apply.after = w.Append
-	r.changing++
+	r.pendingConfChanges++
 }
 
 // hasChange reports whether a membership change is queued.
@@ -82,7 +82,7 @@ func (p *Proposals) takeChange() (context []byte, change *state.MemberChange, se
 	for len(p.changes) > 0 {
 		w := p.changes[0]
 		p.changes = dropFirst(p.changes, 1)
-		if w.over {
+		if w.finished {
 			p.abandoned--
 			continue
 		}
@@ -93,21 +93,21 @@ func (p *Proposals) takeChange() (context []byte, change *state.MemberChange, se
 }
 
 // requeueChange requeues a membership change that Raft dropped.
-func (p *Proposals) takeBackChange(seq uint64) {
+func (p *Proposals) requeueChange(seq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.changes = append(p.withdraw(seq), p.changes...)
 }
 
 // rejectChanges fails all queued membership changes with ErrNotLeader.
-func (p *Proposals) refuseChanges() {
+func (p *Proposals) rejectChanges() {
 	p.mu.Lock()
-	refused := remaining(p.changes)
+	refused := withoutFinished(p.changes)
 	p.abandoned -= len(p.changes) - len(refused)
 	p.changes = nil
-	p.end(refused)
+	p.finishAll(refused)
 	p.mu.Unlock()
-	reply(refused, func(int) Reply { return Reply{Err: ErrNotLeader} })
+	deliverReplies(refused, func(int) Reply { return Reply{Err: ErrNotLeader} })
 }
 
 // confChange converts a membership change to its Raft form.

@@ -22,7 +22,7 @@ func addLearner(t *testing.T, r *Replica, id uint64) *Waiter {
 
 // startSoleLeader starts a single-member group and elects its leader. inLog writes the log and returns the
 // number of membership changes in it. apply applies the committed entries.
-func leadAlone(t *testing.T, change func(*Config)) (r *Replica, inLog func() (changes int), apply func()) {
+func startSoleLeader(t *testing.T, change func(*Config)) (r *Replica, inLog func() (changes int), apply func()) {
 	t.Helper()
 	r, log := newReplicaAndLog(t, change, 1)
 	var applies []*Apply
@@ -68,8 +68,8 @@ func leadAlone(t *testing.T, change func(*Config)) (r *Replica, inLog func() (ch
 
 // Raft silently drops a membership change while an earlier one, or an entry from an earlier term, is not
 // applied. Such a change must stay queued.
-func TestChangesWaitUntilRaftTakesThem(t *testing.T) {
-	r, inLog, apply := leadAlone(t, func(*Config) {})
+func TestChangesWaitUntilRaftAcceptsThem(t *testing.T) {
+	r, inLog, apply := startSoleLeader(t, func(*Config) {})
 	addLearner(t, r, 2)
 	addLearner(t, r, 3)
 	for i, want := range []int{0, 1, 1, 0} {
@@ -86,7 +86,7 @@ func TestChangesWaitUntilRaftTakesThem(t *testing.T) {
 // Raft rejects a membership change while too many bytes are unapplied. It then silently drops the next
 // change, because it considers the rejected one pending.
 func TestChangeThatWasRefusedForItsSize(t *testing.T) {
-	r, inLog, apply := leadAlone(t, func(c *Config) { c.MaxPendingBytes = 10 })
+	r, inLog, apply := startSoleLeader(t, func(c *Config) { c.MaxPendingBytes = 10 })
 	apply()
 	if _, err := r.Proposals.Add(put("a")); err != nil {
 		t.Fatal(err)
@@ -129,7 +129,7 @@ func TestFollowerRefusesChanges(t *testing.T) {
 func TestSnapshotDuringAChange(t *testing.T) {
 	leader, term, index := uint64(1), uint64(2), uint64(4)
 	r, log := newReplicaAndLog(t, func(c *Config) { c.ID = 2 }, 1, 2, 3)
-	hear(t, r, leader, term)
+	followLeader(t, r, leader, term)
 	change, err := proto.Marshal(confChange(state.MemberChange{Kind: state.AddLearner, Member: state.Member{ID: 4}}, nil))
 	if err != nil {
 		t.Fatal(err)

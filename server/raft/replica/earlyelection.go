@@ -30,18 +30,18 @@ type earlyElection struct {
 	// maxTicks is the number of ticks after which the member falls back to Raft's election timeout.
 	maxTicks int
 	// remainingTicks counts down from maxTicks. It is 0 if no early election is in progress.
-	left int
+	remainingTicks int
 	// order lists the remaining voters in the order in which they campaign. waitTicks counts down until this
 	// member campaigns.
-	turns []uint64
-	wait  int
+	order     []uint64
+	waitTicks int
 	// supported is the candidate that this member supports for another supportTicks ticks.
-	supported candidate
-	patience  int
+	supported    candidate
+	supportTicks int
 	// pendingPreVote is a pre-vote request that arrived before this member detected the leader's exit, or
 	// nil. It expires after pendingPreVoteTicks ticks.
-	early     *raftpb.Message
-	earlyLeft int
+	pendingPreVote      *raftpb.Message
+	pendingPreVoteTicks int
 }
 
 // candidate is a campaigning member and the position of its last log entry.
@@ -52,7 +52,7 @@ func candidateOf(m *raftpb.Message) candidate {
 }
 
 // ProcessExited starts an early election if the peer whose process has exited was the leader.
-func (r *Replica) ProcessEnded(id uint64) error {
+func (r *Replica) ProcessExited(id uint64) error {
 	e := &r.earlyElection
 	if !e.preVote || r.node.BasicStatus().Lead != id || id == r.id {
 		return nil
@@ -62,13 +62,13 @@ func (r *Replica) ProcessEnded(id uint64) error {
 		return err
 	}
 	voters := slices.Sorted(slices.Values(r.storage.machine.Load().ConfState().Voters))
-	e.turns = slices.DeleteFunc(voters, func(v uint64) bool { return v == id })
-	if !slices.Contains(e.turns, r.id) {
+	e.order = slices.DeleteFunc(voters, func(v uint64) bool { return v == id })
+	if !slices.Contains(e.order, r.id) {
 		return nil
 	}
 	r.logger.Info("the leader's process has exited; starting an election", "member", idString(r.id), "leader", idString(id))
-	e.left, e.wait, e.patience = e.maxTicks, e.turn(r.id), 0
-	if m := e.early; m != nil {
+	e.remainingTicks, e.waitTicks, e.supportTicks = e.maxTicks, e.rank(r.id), 0
+	if m := e.pendingPreVote; m != nil {
 		return r.Step(m)
 	}
 	e.campaign(r)
@@ -76,31 +76,31 @@ func (r *Replica) ProcessEnded(id uint64) error {
 }
 
 // rank returns a member's position in the campaign order.
-func (e *earlyElection) turn(id uint64) int { return slices.Index(e.turns, id) }
+func (e *earlyElection) rank(id uint64) int { return slices.Index(e.order, id) }
 
 func (e *earlyElection) tick(r *Replica) {
-	if e.earlyLeft--; e.earlyLeft <= 0 {
-		e.early = nil
+	if e.pendingPreVoteTicks--; e.pendingPreVoteTicks <= 0 {
+		e.pendingPreVote = nil
 	}
-	if e.left == 0 {
+	if e.remainingTicks == 0 {
 		return
 	}
-	e.left--
-	e.patience--
-	e.wait--
+	e.remainingTicks--
+	e.supportTicks--
+	e.waitTicks--
 	e.campaign(r)
 }
 
 // campaign starts an election if it is this member's turn.
 func (e *earlyElection) campaign(r *Replica) {
-	if e.left == 0 {
+	if e.remainingTicks == 0 {
 		return
 	}
 	if r.node.BasicStatus().Lead != raft.None {
-		e.left = 0
+		e.remainingTicks = 0
 		return
 	}
-	if e.wait > 0 || r.node.BasicStatus().RaftState == raft.StateCandidate {
+	if e.waitTicks > 0 || r.node.BasicStatus().RaftState == raft.StateCandidate {
 		return // campaigning again would discard the votes in flight
 	}
 	e.postpone(r) // schedule the next attempt
@@ -117,9 +117,9 @@ func (e *earlyElection) admits(r *Replica, m *raftpb.Message) bool {
 	case m.GetType() == raftpb.MsgVote:
 		e.postpone(r)
 	case m.GetType() != raftpb.MsgPreVote:
-	case e.left == 0:
-		if e.early == nil {
-			e.early, e.earlyLeft = m, campaignTicks
+	case e.remainingTicks == 0:
+		if e.pendingPreVote == nil {
+			e.pendingPreVote, e.pendingPreVoteTicks = m, campaignTicks
 		}
 	case !e.prefers(r, candidateOf(m)):
 		return false
@@ -132,34 +132,34 @@ func (e *earlyElection) admits(r *Replica, m *raftpb.Message) bool {
 // prefers reports whether c should get this member's support instead of the currently supported candidate.
 func (e *earlyElection) prefers(r *Replica, c candidate) bool {
 	s := e.supported
-	if e.patience <= 0 || c.id == s.id {
+	if e.supportTicks <= 0 || c.id == s.id {
 		return true
 	}
 	if n := cmp.Or(cmp.Compare(c.logTerm, s.logTerm), cmp.Compare(c.logIndex, s.logIndex)); n != 0 {
 		return n > 0
 	}
-	return s.id == r.id && e.turn(c.id) < e.turn(r.id)
+	return s.id == r.id && e.rank(c.id) < e.rank(r.id)
 }
 
 func (e *earlyElection) support(r *Replica, c candidate) {
-	e.supported, e.patience = c, campaignTicks
+	e.supported, e.supportTicks = c, campaignTicks
 	e.postpone(r)
 }
 
 // postpone delays this member's next campaign, to give another candidate time to win.
-func (e *earlyElection) postpone(r *Replica) { e.wait = campaignTicks + e.turn(r.id) }
+func (e *earlyElection) postpone(r *Replica) { e.waitTicks = campaignTicks + e.rank(r.id) }
 
 // observeOutgoing inspects a message that Raft sends, either immediately or after an append is durable.
-func (e *earlyElection) sends(r *Replica, m *raftpb.Message) {
+func (e *earlyElection) observeOutgoing(r *Replica, m *raftpb.Message) {
 	switch {
-	case e.left == 0:
+	case e.remainingTicks == 0:
 	case m.GetType() == raftpb.MsgPreVote:
 		e.support(r, candidateOf(m))
 	case m.GetType() == raftpb.MsgVote:
 		e.postpone(r)
 	case m.GetType() == raftpb.MsgPreVoteResp && m.GetReject() && m.GetTo() == e.supported.id:
 		// The candidate lacks entries that this member has, so this member is more likely to win.
-		e.wait = 0
+		e.waitTicks = 0
 	}
 }
 

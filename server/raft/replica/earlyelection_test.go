@@ -23,13 +23,13 @@ func TestEarlyElection(t *testing.T) {
 		}
 		return n
 	}
-	hear(t, r, 1, 2)
-	end(t, r, 2)
+	followLeader(t, r, 1, 2)
+	exitProcess(t, r, 2)
 	if n := asks(); n != 0 || r.Status().Leader != 1 {
 		t.Fatalf("a follower has ended: %d asked, leader %d", n, r.Status().Leader)
 	}
 
-	end(t, r, 1) // 2 campaigns first, then 3
+	exitProcess(t, r, 1) // 2 campaigns first, then 3
 	if n := asks(); n != 0 || r.Status().Leader != 0 {
 		t.Fatalf("before its turn: %d asked, leader %d", n, r.Status().Leader)
 	}
@@ -44,9 +44,9 @@ func TestEarlyElection(t *testing.T) {
 		}
 	}
 
-	hear(t, r, 2, 2)
-	end(t, r, 2) // 1, 3, 4
-	hear(t, r, 4, 2)
+	followLeader(t, r, 2, 2)
+	exitProcess(t, r, 2) // 1, 3, 4
+	followLeader(t, r, 4, 2)
 	r.Tick()
 	if n := asks(); n != 0 || r.Status().Leader != 4 {
 		t.Errorf("there is a leader: %d asked, leader %d", n, r.Status().Leader)
@@ -57,7 +57,7 @@ func TestEarlyElection(t *testing.T) {
 // election timeout, which its other messages could postpone forever.
 func TestFormerLeaderAsksForVotes(t *testing.T) {
 	r := newReplicaWith(t, func(c *Config) { c.ID, c.PreVote = 2, true }, 1, 2, 3)
-	hear(t, r, 1, 2)
+	followLeader(t, r, 1, 2)
 	ask := func(term uint64) (granted bool) {
 		t.Helper()
 		err := r.Step(&raftpb.Message{
@@ -80,7 +80,7 @@ func TestFormerLeaderAsksForVotes(t *testing.T) {
 }
 
 // followLeader delivers a leader's heartbeat to a replica.
-func hear(t *testing.T, r *Replica, leader, term uint64) {
+func followLeader(t *testing.T, r *Replica, leader, term uint64) {
 	t.Helper()
 	if err := r.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &leader, To: &r.id, Term: &term}); err != nil {
 		t.Fatal(err)
@@ -91,9 +91,9 @@ func hear(t *testing.T, r *Replica, leader, term uint64) {
 	}
 }
 
-func end(t *testing.T, r *Replica, id uint64) {
+func exitProcess(t *testing.T, r *Replica, id uint64) {
 	t.Helper()
-	if err := r.ProcessEnded(id); err != nil {
+	if err := r.ProcessExited(id); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -106,7 +106,7 @@ func TestEarlyElectionWithSlowMessages(t *testing.T) {
 	for _, voters := range [][]uint64{{1, 2, 3}, {1, 2, 3, 4, 5}, {1, 2, 3, 4, 5, 6, 7}} {
 		late := 0
 		for seed := range uint64(elections) {
-			if took := electAfterEnd(t, voters, rand.New(rand.NewPCG(seed, 0))); took > limit {
+			if took := electAfterExit(t, voters, rand.New(rand.NewPCG(seed, 0))); took > limit {
 				late++
 			}
 		}
@@ -118,7 +118,7 @@ func TestEarlyElectionWithSlowMessages(t *testing.T) {
 
 // electAfterExit terminates the first voter, which is the leader, and returns the number of ticks until the
 // others follow a new leader. A message takes up to two ticks.
-func electAfterEnd(t *testing.T, voters []uint64, random *rand.Rand) (ticks int) {
+func electAfterExit(t *testing.T, voters []uint64, random *rand.Rand) (ticks int) {
 	type letter struct {
 		*raftpb.Message
 		due int
@@ -127,7 +127,7 @@ func electAfterEnd(t *testing.T, voters []uint64, random *rand.Rand) (ticks int)
 	hears := map[uint64]int{}
 	for _, id := range voters[1:] {
 		r := newReplicaWith(t, func(c *Config) { c.ID, c.PreVote = id, true }, voters...)
-		hear(t, r, voters[0], 2)
+		followLeader(t, r, voters[0], 2)
 		all, hears[id] = append(all, r), random.IntN(2)
 	}
 	var post []letter
@@ -138,7 +138,7 @@ func electAfterEnd(t *testing.T, voters []uint64, random *rand.Rand) (ticks int)
 				r.Tick()
 			}
 			if hears[r.id] == ticks {
-				end(t, r, voters[0])
+				exitProcess(t, r, voters[0])
 			}
 			post = slices.DeleteFunc(post, func(l letter) bool {
 				if l.GetTo() != r.id || l.due > ticks {
@@ -174,7 +174,7 @@ func TestEarlyElectionWithALongerLog(t *testing.T) {
 	g.settle()
 	g.cut = map[*Replica]bool{g.members[0]: true}
 	for _, r := range g.members[1:] {
-		end(t, r, 1)
+		exitProcess(t, r, 1)
 	}
 	g.settle()
 	if !g.members[2].Status().IsLeader() {
@@ -187,7 +187,7 @@ func TestEarlyElectionAfterAnElection(t *testing.T) {
 	g := newGroup(t, 3)
 	g.cut[g.members[0]] = true
 	for _, r := range g.members[1:] {
-		end(t, r, 1)
+		exitProcess(t, r, 1)
 		g.settle()
 	}
 	if !g.members[1].Status().IsLeader() {
@@ -209,11 +209,11 @@ func TestEarlyElectionWithSlowDisks(t *testing.T) {
 			t.Errorf("member %d begins another election", m.GetFrom())
 		}
 	}
-	end(t, three, 1)
-	end(t, two, 1)
+	exitProcess(t, three, 1)
+	exitProcess(t, two, 1)
 	g.settle()
 	g.tick(campaignTicks)
-	g.goOn(three)
+	g.resumeDisk(three)
 	if !two.Status().IsLeader() {
 		t.Error("member 2 does not lead once it has a vote")
 	}
@@ -226,7 +226,7 @@ func TestNoEarlyElectionWithoutPreVote(t *testing.T) {
 	if err := r.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &two, To: &one, Term: &two}); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.ProcessEnded(2); err != nil {
+	if err := r.ProcessExited(2); err != nil {
 		t.Fatal(err)
 	}
 	sent(t, r)

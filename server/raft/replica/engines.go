@@ -28,10 +28,10 @@ import (
 type Engines struct {
 	// HasCheckpointSpace reports whether the volume has space for index checkpoints in addition to the next
 	// flush. If it is nil, there always is. It must be set before the Engines are used concurrently.
-	HasImageRoom func() bool
+	HasCheckpointSpace func() bool
 	// CleanupErr is the error with which OpenEngines failed to remove unused engines, or nil. Such a failure
 	// only wastes space, and the next startup retries.
-	Unremoved error
+	CleanupErr error
 
 	fs     disk.FS
 	dir    string
@@ -74,12 +74,12 @@ func OpenEngines(f disk.FS, dir string, opener engine.Opener) (*Engines, engine.
 		return nil, nil, fmt.Errorf("open engines: %w", err)
 	}
 	newest := n
-	e.Unremoved = e.remove(names, func(other uint64) bool {
+	e.CleanupErr = e.remove(names, func(other uint64) bool {
 		newest = max(newest, other)
 		return other != n
 	})
 	e.current, e.next = n, n+1
-	if e.Unremoved != nil {
+	if e.CleanupErr != nil {
 		e.next = newest + 1 // an import needs an empty directory
 	}
 	eng, err := opener.Open(e.path(n))
@@ -113,12 +113,12 @@ type Import struct {
 
 // Activate durably makes the imported engine the current one. The caller must have flushed it, and afterwards
 // closes the old engine and calls RemoveReplaced.
-func (i *Import) Adopt() error {
+func (i *Import) Activate() error {
 	if err := i.engines.fs.SyncDir(i.engines.dir); err != nil {
 		return fmt.Errorf("switch to the imported engine: %w", err)
 	}
-	i.replaced = i.engines.inUse()
-	if err := i.engines.use(i.number); err != nil {
+	i.replaced = i.engines.currentNumber()
+	if err := i.engines.setCurrent(i.number); err != nil {
 		return fmt.Errorf("switch to the imported engine: %w", err)
 	}
 	return nil
@@ -127,14 +127,14 @@ func (i *Import) Adopt() error {
 // Revert undoes Activate, and must be called before RemoveReplaced. If it fails, the next startup may use
 // either engine.
 func (i *Import) Revert() error {
-	if err := i.engines.use(i.replaced); err != nil {
+	if err := i.engines.setCurrent(i.replaced); err != nil {
 		return fmt.Errorf("switch back to the previous engine: %w", err)
 	}
 	return nil
 }
 
 // Discard closes and removes an imported engine that will not be used.
-func (i *Import) Abandon() error {
+func (i *Import) Discard() error {
 	return errors.Join(i.Engine.Close(), i.engines.fs.RemoveAll(i.engines.path(i.number)))
 }
 
@@ -144,18 +144,18 @@ func (e *Engines) RemoveReplaced() error {
 	if err != nil {
 		return err
 	}
-	current := e.inUse()
+	current := e.currentNumber()
 	return e.remove(names, func(n uint64) bool { return n < current })
 }
 
-func (e *Engines) inUse() uint64 {
+func (e *Engines) currentNumber() uint64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.current
 }
 
 // setCurrent durably makes engine n the current one.
-func (e *Engines) use(n uint64) error {
+func (e *Engines) setCurrent(n uint64) error {
 	if err := e.writeCurrent(n); err != nil {
 		return err
 	}
@@ -171,17 +171,17 @@ func (e *Engines) path(n uint64) string {
 
 // remove removes those of the named files and directories that belong to an engine for which match returns
 // true. It also removes all incomplete index checkpoints.
-func (e *Engines) remove(names []string, which func(n uint64) bool) error {
-	var failed []error
+func (e *Engines) remove(names []string, match func(n uint64) bool) error {
+	var errs []error
 	for _, name := range names {
-		digits, unfinished := strings.CutSuffix(name, imageSuffix+newSuffix)
-		n, err := strconv.ParseUint(strings.TrimSuffix(digits, imageSuffix), 10, 64)
-		if err != nil || !unfinished && !which(n) {
+		digits, unfinished := strings.CutSuffix(name, checkpointSuffix+tempSuffix)
+		n, err := strconv.ParseUint(strings.TrimSuffix(digits, checkpointSuffix), 10, 64)
+		if err != nil || !unfinished && !match(n) {
 			continue
 		}
-		failed = append(failed, e.fs.RemoveAll(path.Join(e.dir, name)))
+		errs = append(errs, e.fs.RemoveAll(path.Join(e.dir, name)))
 	}
-	return errors.Join(failed...)
+	return errors.Join(errs...)
 }
 
 // checkPresent returns an error if the current engine is missing. Otherwise an empty engine would be created
@@ -210,7 +210,7 @@ func (e *Engines) readCurrent() (uint64, error) {
 	text, newline := strings.CutSuffix(string(b), "\n")
 	digits, sum, summed := strings.Cut(text, " ")
 	n, err := strconv.ParseUint(digits, 10, 64)
-	if err != nil || n == 0 || !newline || (summed && sum != currentSum(digits)) {
+	if err != nil || n == 0 || !newline || (summed && sum != currentChecksum(digits)) {
 		return 0, e.corrupt("the file contains %q instead of an engine number and its checksum", b)
 	}
 	return n, nil
@@ -218,9 +218,9 @@ func (e *Engines) readCurrent() (uint64, error) {
 
 func (e *Engines) writeCurrent(n uint64) error {
 	digits := strconv.FormatUint(n, 10)
-	return disk.WriteFile(e.fs, e.dir, currentFile, []byte(digits+" "+currentSum(digits)+"\n"))
+	return disk.WriteFile(e.fs, e.dir, currentFile, []byte(digits+" "+currentChecksum(digits)+"\n"))
 }
 
-func currentSum(digits string) string {
+func currentChecksum(digits string) string {
 	return fmt.Sprintf("%08x", crc32.Checksum([]byte(digits), castagnoli))
 }

@@ -67,7 +67,7 @@ func TestEnginesImport(t *testing.T) {
 		t.Fatal(err)
 	}
 	mark(t, imp.Engine, "new")
-	if err := imp.Adopt(); err != nil {
+	if err := imp.Activate(); err != nil {
 		t.Fatal(err)
 	}
 
@@ -79,9 +79,9 @@ func TestEnginesImport(t *testing.T) {
 
 // ownDirOnlyFS simulates an engine that syncs only its own directory. The memory engine would also sync the
 // parent directory when it opens.
-type ownFolderOnly struct{ *memdisk.FS }
+type ownDirOnlyFS struct{ *memdisk.FS }
 
-func (f ownFolderOnly) SyncDir(dir string) error {
+func (f ownDirOnlyFS) SyncDir(dir string) error {
 	if dir == "engine" {
 		return nil
 	}
@@ -90,7 +90,7 @@ func (f ownFolderOnly) SyncDir(dir string) error {
 
 // If any single bit of CURRENT is flipped, no wrong engine is opened, and none is removed. The
 // same holds for a CURRENT from the first versions, which has no checksum.
-func TestEnginesRefuseADamagedCurrent(t *testing.T) {
+func TestEnginesRejectCorruptCurrent(t *testing.T) {
 	for _, content := range []string{"", "3\n"} {
 		f := memdisk.New(1)
 		if err := f.MkdirAll("engine"); err != nil {
@@ -107,7 +107,7 @@ func TestEnginesRefuseADamagedCurrent(t *testing.T) {
 				t.Fatal(err)
 			}
 			mark(t, imp.Engine, "new")
-			if err := errors.Join(imp.Adopt(), es.RemoveReplaced()); err != nil {
+			if err := errors.Join(imp.Activate(), es.RemoveReplaced()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -140,10 +140,10 @@ func TestEnginesRefuseADamagedCurrent(t *testing.T) {
 
 // A process that is killed in Activate, between renaming CURRENT and syncing its directory, may find the new
 // engine at the next startup. From then on that engine stays current, even after a power failure.
-func TestEnginesCutOffAdoptStays(t *testing.T) {
+func TestInterruptedActivateIsDurable(t *testing.T) {
 	for seed := range uint64(30) {
 		f := memdisk.New(seed)
-		opener := memory.Opener{FS: ownFolderOnly{f}}
+		opener := memory.Opener{FS: ownDirOnlyFS{f}}
 		es, e, err := OpenEngines(f, "engine", opener)
 		if err := errors.Join(err, f.SyncDir(".")); err != nil {
 			t.Fatal(err)
@@ -155,7 +155,7 @@ func TestEnginesCutOffAdoptStays(t *testing.T) {
 		}
 		mark(t, imp.Engine, "new")
 		f.FailSync(2) // the directory, the content of CURRENT, the directory again
-		if err := imp.Adopt(); err == nil {
+		if err := imp.Activate(); err == nil {
 			t.Fatal("the last sync of Adopt succeeds, so that this tests nothing")
 		}
 		if _, e, err = OpenEngines(f, "engine", opener); err != nil {
@@ -175,15 +175,15 @@ func TestEnginesCutOffAdoptStays(t *testing.T) {
 }
 
 // undeletableFS is a file system on which no directory can be removed.
-type undeletable struct{ *memdisk.FS }
+type undeletableFS struct{ *memdisk.FS }
 
 var errBusy = errors.New("device or resource busy")
 
-func (undeletable) RemoveAll(string) error { return errBusy }
+func (undeletableFS) RemoveAll(string) error { return errBusy }
 
 // A member starts even if it cannot remove an incomplete import, and the next import does not reuse that
 // directory.
-func TestEnginesOpenBesideAnImportThatStays(t *testing.T) {
+func TestEnginesOpenWithUnremovableImport(t *testing.T) {
 	f := memdisk.New(1)
 	opener := memory.Opener{FS: f}
 	es, e, err := OpenEngines(f, "engine", opener)
@@ -198,11 +198,11 @@ func TestEnginesOpenBesideAnImportThatStays(t *testing.T) {
 		}
 		mark(t, imp.Engine, "unfinished")
 	}
-	if es, e, err = OpenEngines(undeletable{f}, "engine", opener); err != nil {
+	if es, e, err = OpenEngines(undeletableFS{f}, "engine", opener); err != nil {
 		t.Fatal(err)
 	}
-	if got := marked(t, e); got != "old" || !errors.Is(es.Unremoved, errBusy) {
-		t.Errorf("the engine in use is %q, not removed: %v", got, es.Unremoved)
+	if got := marked(t, e); got != "old" || !errors.Is(es.CleanupErr, errBusy) {
+		t.Errorf("the engine in use is %q, not removed: %v", got, es.CleanupErr)
 	}
 	imp, err := es.Import()
 	if err != nil {

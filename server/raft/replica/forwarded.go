@@ -15,11 +15,11 @@ import (
 
 // maxDoubtTicks is how many ticks a follower waits for an in-doubt proposal to appear in its log. A leader
 // that has reconnected sends its log within two ticks.
-const doubtTicks = 5
+const maxDoubtTicks = 5
 
 // disconnect records this member's state when the connection to the leader closed, which put proposals in
 // doubt.
-type doubt struct {
+type disconnect struct {
 	// term is the Raft term at that time, and nextSeq the next sequence number.
 	term, nextSeq uint64
 	// tick is the value of doubtTracker.ticks at that time.
@@ -27,9 +27,9 @@ type doubt struct {
 }
 
 // doubtTracker is the part of Proposals that times out in-doubt proposals.
-type doubts struct {
+type doubtTracker struct {
 	// active is set while any proposal is in doubt. It is written with Proposals.mu held.
-	any atomic.Bool
+	active atomic.Bool
 	// ticks counts the ticks during which a leader was known and proposals were in doubt. It is guarded by
 	// Proposals.mu.
 	ticks int
@@ -37,7 +37,7 @@ type doubts struct {
 
 // formerLeader is a member that is no longer the leader. Only proposals with sequence numbers below endSeq
 // were sent to it.
-type pastLeader struct {
+type formerLeader struct {
 	id, endSeq uint64
 }
 
@@ -46,27 +46,27 @@ type pastLeader struct {
 func (p *Proposals) disconnected(term, endSeq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	d := &doubt{term: term, nextSeq: p.nextSeq, tick: p.doubts.ticks}
+	d := &disconnect{term: term, nextSeq: p.nextSeq, tick: p.doubts.ticks}
 	for _, e := range p.inflight {
-		if e.seq < endSeq && e.index == 0 && e.doubt == nil {
-			e.doubt = d
-			p.doubts.any.Store(true)
+		if e.seq < endSeq && e.index == 0 && e.inDoubtSince == nil {
+			e.inDoubtSince = d
+			p.doubts.active.Store(true)
 		}
 	}
 }
 
 // markUnsent records that a proposal was never sent. It is no longer in doubt, and will be proposed again.
-func (p *Proposals) unsent(firstSeq uint64) {
+func (p *Proposals) markUnsent(firstSeq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if e := p.inflight[firstSeq]; e != nil {
-		e.doubt = nil
+		e.inDoubtSince = nil
 	}
 }
 
 // observeAppend inspects entries that are being appended to this member's log. It fails the in-doubt
 // proposals that would have preceded them but are missing.
-func (p *Proposals) appended(entries ...*raftpb.Entry) {
+func (p *Proposals) observeAppend(entries ...*raftpb.Entry) {
 	var lastTerm, newestSeq uint64
 	for _, entry := range entries {
 		lastTerm = entry.GetTerm()
@@ -74,59 +74,59 @@ func (p *Proposals) appended(entries ...*raftpb.Entry) {
 			newestSeq = max(newestSeq, firstSeq)
 			p.mu.Lock()
 			if e := p.inflight[firstSeq]; e != nil {
-				e.index, e.doubt = entry.GetIndex(), nil
+				e.index, e.inDoubtSince = entry.GetIndex(), nil
 			}
 			p.mu.Unlock()
 		}
 	}
-	if !p.doubts.any.Load() {
+	if !p.doubts.active.Load() {
 		return
 	}
 	p.mu.Lock()
-	lost := p.endLost(func(d *doubt) bool { return lastTerm > d.term || newestSeq >= d.nextSeq })
+	lost := p.finishLost(func(d *disconnect) bool { return lastTerm > d.term || newestSeq >= d.nextSeq })
 	p.mu.Unlock()
-	reply(lost, connectionLost)
+	deliverReplies(lost, connectionLost)
 }
 
 // tick fails the proposals that have been in doubt for too long. It is called on every tick while a leader is
 // known.
 func (p *Proposals) tick() {
-	if !p.doubts.any.Load() {
+	if !p.doubts.active.Load() {
 		return
 	}
 	p.mu.Lock()
 	p.doubts.ticks++
-	lost := p.endLost(func(d *doubt) bool { return p.doubts.ticks-d.tick > doubtTicks })
+	lost := p.finishLost(func(d *disconnect) bool { return p.doubts.ticks-d.tick > maxDoubtTicks })
 	p.mu.Unlock()
-	reply(lost, connectionLost)
+	deliverReplies(lost, connectionLost)
 }
 
 func connectionLost(int) Reply { return Reply{Err: ErrConnectionLost} }
 
 // finishLost finishes and returns the waiters of the in-doubt proposals for which isLost returns true. The
 // caller must hold mu, and call deliverReplies after releasing it.
-func (p *Proposals) endLost(isLost func(*doubt) bool) (waiters []*Waiter) {
-	if !p.doubts.any.Load() {
+func (p *Proposals) finishLost(isLost func(*disconnect) bool) (waiters []*Waiter) {
+	if !p.doubts.active.Load() {
 		return nil
 	}
 	var lost []uint64
-	left := false
+	anyInDoubt := false
 	for seq, e := range p.inflight {
 		switch {
-		case e.doubt == nil:
-		case isLost(e.doubt):
+		case e.inDoubtSince == nil:
+		case isLost(e.inDoubtSince):
 			lost = append(lost, seq)
 		default:
-			left = true
+			anyInDoubt = true
 		}
 	}
-	p.doubts.any.Store(left)
+	p.doubts.active.Store(anyInDoubt)
 	slices.Sort(lost) // reply in the order of Add
 	for _, seq := range lost {
 		e := p.inflight[seq]
-		p.failed.Add(uint64(e.open))
+		p.failed.Add(uint64(e.unfinished))
 		waiters = append(waiters, e.waiters...)
 	}
-	p.end(waiters)
+	p.finishAll(waiters)
 	return waiters
 }

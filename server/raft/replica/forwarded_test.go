@@ -19,7 +19,7 @@ type follower struct {
 
 func newFollower(t *testing.T) follower {
 	f := follower{newReplica(t, 1, 2, 3), t}
-	hear(t, f.Replica, 2, 2)
+	followLeader(t, f.Replica, 2, 2)
 	return f
 }
 
@@ -40,7 +40,7 @@ func (f follower) forward(body string) (*Waiter, *raftpb.Entry) {
 }
 
 // appendFromLeader delivers a leader's entries, starting at index 4, to the follower.
-func (f follower) hearLog(leader, term uint64, entries ...*raftpb.Entry) {
+func (f follower) appendFromLeader(leader, term uint64, entries ...*raftpb.Entry) {
 	f.t.Helper()
 	for i, e := range entries {
 		e.Index, e.Term = proto.Uint64(uint64(4+i)), proto.Uint64(term)
@@ -79,12 +79,12 @@ func TestForwardedProposalsAreLost(t *testing.T) {
 	lost, _ := f.forward("lost")
 	unsent, u := f.forward("unsent")
 	f.Disconnected(2)
-	f.Unsent([]*raftpb.Entry{u})
+	f.ProposalNotSent([]*raftpb.Entry{u})
 	later, l := f.forward("later")
 	all := []*Waiter{arrived, lost, unsent, later}
-	f.hearLog(2, 2, a)
+	f.appendFromLeader(2, 2, a)
 	f.wantLost(all)
-	f.hearLog(2, 2, a, l)
+	f.appendFromLeader(2, 2, a, l)
 	f.wantLost(all, lost)
 }
 
@@ -94,12 +94,12 @@ func TestForwardedProposalsAreLostWithTheLeader(t *testing.T) {
 	arrived, a := f.forward("arrived")
 	lost, _ := f.forward("lost")
 	f.Disconnected(2)
-	f.hearLog(2, 2, a)
+	f.appendFromLeader(2, 2, a)
 	f.wantLost([]*Waiter{arrived, lost})
-	f.hearLog(3, 3, &raftpb.Entry{})
+	f.appendFromLeader(3, 3, &raftpb.Entry{})
 	f.wantLost([]*Waiter{arrived, lost}, lost)
 	// The new leader has overwritten the entry that had arrived, so it is proposed again.
-	if !f.Proposals.superseded(4) {
+	if !f.Proposals.requeueSuperseded(4) {
 		t.Fatal("not superseded")
 	}
 	for _, m := range sent(t, f.Replica) {
@@ -115,11 +115,11 @@ func TestForwardedProposalsAreLostWithTheLeader(t *testing.T) {
 }
 
 // If no later entry arrives, the proposal fails after a few ticks.
-func TestForwardedProposalsAreLostInSilence(t *testing.T) {
+func TestInDoubtProposalsTimeOut(t *testing.T) {
 	f := newFollower(t)
 	lost, _ := f.forward("lost")
 	f.Disconnected(2)
-	for range doubtTicks {
+	for range maxDoubtTicks {
 		f.Tick()
 	}
 	f.wantLost([]*Waiter{lost})
@@ -132,7 +132,7 @@ func TestForwardedProposalsOutliveOtherConnections(t *testing.T) {
 	f := newFollower(t)
 	w, _ := f.forward("a")
 	f.Disconnected(3)
-	for range 2 * doubtTicks {
+	for range 2 * maxDoubtTicks {
 		heartbeat(t, f.Replica, 2, 2)
 		f.Tick()
 	}
@@ -144,17 +144,17 @@ func TestForwardedProposalsOutliveOtherConnections(t *testing.T) {
 func TestProposalsForTheNewLeaderOutliveTheOldOne(t *testing.T) {
 	for name, goOn := range map[string]func(follower){
 		"the new leader is slow": func(f follower) {
-			for range 2 * doubtTicks {
+			for range 2 * maxDoubtTicks {
 				heartbeat(f.t, f.Replica, 3, 3)
 				f.Tick()
 			}
 		},
-		"another term begins": func(f follower) { f.hearLog(3, 4, &raftpb.Entry{}) },
+		"another term begins": func(f follower) { f.appendFromLeader(3, 4, &raftpb.Entry{}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFollower(t)
 			forOld, _ := f.forward("for the old leader")
-			f.hearLog(3, 3)
+			f.appendFromLeader(3, 3)
 			forNew, _ := f.forward("for the new leader")
 			f.Disconnected(2)
 			goOn(f)
@@ -169,17 +169,17 @@ func TestFirstProposalForTheNewLeaderOutlivesTheOldOne(t *testing.T) {
 	heartbeat(t, f.Replica, 3, 3)
 	w, _ := f.forward("a")
 	f.Disconnected(2)
-	f.hearLog(3, 4, &raftpb.Entry{})
+	f.appendFromLeader(3, 4, &raftpb.Entry{})
 	f.wantLost([]*Waiter{w})
 }
 
 // The old leader has forwarded a proposal, so it follows the new leader's first entry. It is not lost if it
 // is in the same append.
-func TestProposalsThatWerePassedOnAreNotLost(t *testing.T) {
+func TestReforwardedProposalsAreNotLost(t *testing.T) {
 	f := newFollower(t)
 	passed, p := f.forward("passed on")
 	lost, _ := f.forward("lost")
 	f.Disconnected(2)
-	f.hearLog(3, 3, &raftpb.Entry{}, p)
+	f.appendFromLeader(3, 3, &raftpb.Entry{}, p)
 	f.wantLost([]*Waiter{passed, lost}, lost)
 }

@@ -48,7 +48,7 @@ func rowsOf(t testing.TB, e engine.Reader) (rows []string) {
 }
 
 // sampleSnapshot returns a snapshot with rows of both spaces and of keyspaces.
-func stream(t testing.TB) (b []byte, rows []string) {
+func sampleSnapshot(t testing.TB) (b []byte, rows []string) {
 	t.Helper()
 	e := fuzzEngine(t)
 	batch := engine.NewBatch()
@@ -69,10 +69,10 @@ func stream(t testing.TB) (b []byte, rows []string) {
 
 // FuzzSnapshotDamage corrupts up to four bytes of a snapshot or truncates it, which must always be detected.
 func FuzzSnapshotDamage(f *testing.F) {
-	good, rows := stream(f)
+	good, rows := sampleSnapshot(f)
 	f.Add(uint32(0), uint32(0), uint32(0))
 	f.Add(uint32(8), uint32(1), uint32(0))
-	f.Add(uint32(snapshotHeader+4), uint32(0xff00), uint32(0))
+	f.Add(uint32(snapshotHeaderBytes+4), uint32(0xff00), uint32(0))
 	f.Add(uint32(len(good)-1), uint32(1), uint32(0))
 	f.Add(uint32(0), uint32(0), uint32(12))
 	f.Fuzz(func(t *testing.T, offset, xor, cut uint32) {
@@ -90,14 +90,14 @@ func FuzzSnapshotDamage(f *testing.F) {
 			}
 			return
 		}
-		if !errors.Is(err, ErrSnapshotDamaged) {
+		if !errors.Is(err, ErrSnapshotCorrupt) {
 			t.Fatalf("offset %d, bits %x, cut by %d: %v", offset, xor, cut, err)
 		}
 	})
 }
 
 // singleBlockSnapshot returns a snapshot with one block and valid checksums.
-func sealedStream(payload []byte, rows uint64) []byte {
+func singleBlockSnapshot(payload []byte, rows uint64) []byte {
 	h := append([]byte(snapshotMagic), snapshotVersion)
 	h = binary.BigEndian.AppendUint32(h, uint32(fuzzGroup))
 	h = binary.BigEndian.AppendUint64(h, 9)
@@ -120,7 +120,7 @@ func sealedStream(payload []byte, rows uint64) []byte {
 func FuzzSnapshotBlock(f *testing.F) {
 	row := func(s engine.Space, key, value string) []byte {
 		w := &snapshotWriter{}
-		w.row(s, []byte(key), []byte(value))
+		w.writeRow(s, []byte(key), []byte(value))
 		return w.block
 	}
 	prefix := string(fuzzGroup.Prefix().Append(nil))
@@ -134,9 +134,9 @@ func FuzzSnapshotBlock(f *testing.F) {
 	f.Add([]byte{}, uint64(0))
 	f.Fuzz(func(t *testing.T, payload []byte, rows uint64) {
 		e := fuzzEngine(t)
-		index, term, err := ReadSnapshot(bytes.NewReader(sealedStream(payload, rows)), fuzzGroup, e)
+		index, term, err := ReadSnapshot(bytes.NewReader(singleBlockSnapshot(payload, rows)), fuzzGroup, e)
 		if err != nil {
-			if !errors.Is(err, ErrSnapshotDamaged) {
+			if !errors.Is(err, ErrSnapshotCorrupt) {
 				t.Fatal(err)
 			}
 			return
@@ -158,12 +158,12 @@ func FuzzSnapshotBlock(f *testing.F) {
 
 // FuzzReadSnapshot reads arbitrary input.
 func FuzzReadSnapshot(f *testing.F) {
-	good, _ := stream(f)
+	good, _ := sampleSnapshot(f)
 	f.Add(good)
-	f.Add(good[:snapshotHeader+4])
-	f.Add(append(bytes.Clone(good[:snapshotHeader+4]), 0xff, 0xff, 0xff, 0xff))
+	f.Add(good[:snapshotHeaderBytes+4])
+	f.Add(append(bytes.Clone(good[:snapshotHeaderBytes+4]), 0xff, 0xff, 0xff, 0xff))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if _, _, err := ReadSnapshot(bytes.NewReader(b), fuzzGroup, fuzzEngine(t)); err == nil && !bytes.HasPrefix(b, good[:snapshotHeader-16]) {
+		if _, _, err := ReadSnapshot(bytes.NewReader(b), fuzzGroup, fuzzEngine(t)); err == nil && !bytes.HasPrefix(b, good[:snapshotHeaderBytes-16]) {
 			t.Fatalf("%x was taken", b)
 		}
 	})
@@ -190,7 +190,7 @@ func FuzzDecodeEntry(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if got.Index != math.MaxUint64 || got.Term != 6 || id.change != (got.Change != nil) || id.change && len(got.Commands) > 0 {
+		if got.Index != math.MaxUint64 || got.Term != 6 || id.isConfChange != (got.Change != nil) || id.isConfChange && len(got.Commands) > 0 {
 			t.Fatalf("entry %+v of %+v", got, id)
 		}
 		if got.Change != nil {

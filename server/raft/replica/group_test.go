@@ -12,7 +12,7 @@ import (
 )
 
 // testCluster is a Raft group whose messages arrive instantly, and whose disks can be stalled.
-type group struct {
+type testCluster struct {
 	t       *testing.T
 	members []*Replica
 	logs    map[*Replica]*wal.Log
@@ -30,9 +30,9 @@ type group struct {
 }
 
 // newGroup creates members 1 to n, with member 1 as the leader.
-func newGroup(t *testing.T, n int) *group {
+func newGroup(t *testing.T, n int) *testCluster {
 	t.Helper()
-	g := &group{t: t, logs: map[*Replica]*wal.Log{}, hanging: map[*Replica][]*Append{}, applies: map[*Replica][]*Apply{}, cut: map[*Replica]bool{}, seen: func(*raftpb.Message) {}}
+	g := &testCluster{t: t, logs: map[*Replica]*wal.Log{}, hanging: map[*Replica][]*Append{}, applies: map[*Replica][]*Apply{}, cut: map[*Replica]bool{}, seen: func(*raftpb.Message) {}}
 	var voters []uint64
 	for id := range uint64(n) {
 		voters = append(voters, id+1)
@@ -54,13 +54,13 @@ func newGroup(t *testing.T, n int) *group {
 // noEvents discards all events.
 type noEvents struct{}
 
-func (noEvents) Publish([]state.RevisionEvents)                          {}
-func (noEvents) WantsPrevs() bool                                        { return false }
-func (noEvents) PublishOthers([]state.KeyspaceEvents, []*state.Keyspace) {}
-func (noEvents) OtherWantsPrevs(state.KeyspaceID) bool                   { return false }
+func (noEvents) Publish([]state.RevisionEvents)                             {}
+func (noEvents) NeedsPrevKV() bool                                          { return false }
+func (noEvents) PublishKeyspaces([]state.KeyspaceEvents, []*state.Keyspace) {}
+func (noEvents) KeyspaceNeedsPrevKV(state.KeyspaceID) bool                  { return false }
 
 // startApplying makes the members apply committed entries.
-func (g *group) startApplying() {
+func (g *testCluster) startApplying() {
 	g.t.Helper()
 	g.appliers, g.slow = map[*Replica]*Applier{}, map[*Replica]bool{}
 	for _, r := range g.members {
@@ -70,7 +70,7 @@ func (g *group) startApplying() {
 }
 
 // apply applies a member's queued entries, and reports whether there were any.
-func (g *group) apply(r *Replica) bool {
+func (g *testCluster) apply(r *Replica) bool {
 	g.t.Helper()
 	if g.appliers == nil || g.slow[r] || len(g.applies[r]) == 0 {
 		return false
@@ -89,7 +89,7 @@ func (g *group) apply(r *Replica) bool {
 }
 
 // settle runs the group until no member has work left.
-func (g *group) settle() {
+func (g *testCluster) settle() {
 	g.t.Helper()
 	for busy := true; busy; {
 		busy = false
@@ -114,14 +114,14 @@ func (g *group) settle() {
 	}
 }
 
-func (g *group) store(r *Replica, a *Append) {
+func (g *testCluster) store(r *Replica, a *Append) {
 	g.t.Helper()
 	if !a.Empty() {
 		if err := g.logs[r].Append([]wal.Write{a.Write}); err != nil {
 			g.t.Fatal(err)
 		}
 	}
-	a.Durable()
+	a.MarkDurable()
 	out, err := r.AppendDone(a)
 	if err != nil {
 		g.t.Fatal(err)
@@ -129,7 +129,7 @@ func (g *group) store(r *Replica, a *Append) {
 	g.deliver(out)
 }
 
-func (g *group) deliver(messages []*raftpb.Message) {
+func (g *testCluster) deliver(messages []*raftpb.Message) {
 	g.t.Helper()
 	for _, m := range messages {
 		from, to := g.members[m.GetFrom()-1], g.members[m.GetTo()-1]
@@ -144,7 +144,7 @@ func (g *group) deliver(messages []*raftpb.Message) {
 }
 
 // resumeDisk ends a member's disk stall.
-func (g *group) goOn(r *Replica) {
+func (g *testCluster) resumeDisk(r *Replica) {
 	g.t.Helper()
 	queue := g.hanging[r]
 	delete(g.hanging, r)
@@ -155,7 +155,7 @@ func (g *group) goOn(r *Replica) {
 }
 
 // tick advances the clocks of all members.
-func (g *group) tick(ticks int) {
+func (g *testCluster) tick(ticks int) {
 	g.t.Helper()
 	for range ticks {
 		for _, r := range g.members {
@@ -166,7 +166,7 @@ func (g *group) tick(ticks int) {
 }
 
 // leaders returns the IDs of the members that consider themselves the leader.
-func (g *group) leaders() (ids []uint64) {
+func (g *testCluster) leaders() (ids []uint64) {
 	for _, r := range g.members {
 		if r.Status().IsLeader() {
 			ids = append(ids, r.id)

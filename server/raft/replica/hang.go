@@ -14,63 +14,63 @@ import (
 //
 // The leader transfers leadership only if a majority makes progress without its disk. Otherwise no other
 // member could do better, and linearizable reads would lose their leader.
-type hang struct {
+type diskStallDetector struct {
 	electionTicks int
 	// ticks counts the ticks since an append last completed, while appends are pending.
 	ticks int
 }
 
 // isStalled reports whether no append has completed for an election timeout.
-func (h *hang) is() bool { return h.ticks >= h.electionTicks }
+func (d *diskStallDetector) isStalled() bool { return d.ticks >= d.electionTicks }
 
-func (h *hang) tick(r *Replica) {
-	if r.appends == 0 {
-		h.ticks = 0
+func (d *diskStallDetector) tick(r *Replica) {
+	if r.pendingAppends == 0 {
+		d.ticks = 0
 		return
 	}
-	h.ticks++
+	d.ticks++
 	if !r.isLeader {
 		return
 	}
-	if h.ticks%h.electionTicks == h.electionTicks/2 {
+	if d.ticks%d.electionTicks == d.electionTicks/2 {
 		// The pending appends may contain no entries, and this member's commands wait for them. An empty
 		// entry tests whether the other members can write. Raft never drops it because of its size.
 		_ = r.node.Propose(nil) // fails during a leadership transfer, and is retried later
 	}
 	// Make two attempts in quick succession and then pause, because each attempt resets the timer with which
 	// Raft detects that this leader has lost its quorum.
-	late := h.ticks - h.electionTicks
-	if round, phase := late/(3*h.electionTicks), late%(3*h.electionTicks); late >= 0 && (phase == 0 || phase == h.electionTicks/2) {
-		r.handOver(2*round + min(phase, 1))
+	late := d.ticks - d.electionTicks
+	if round, phase := late/(3*d.electionTicks), late%(3*d.electionTicks); late >= 0 && (phase == 0 || phase == d.electionTicks/2) {
+		r.transferFromStalledDisk(2*round + min(phase, 1))
 	}
 }
 
 // transferFromStalledDisk transfers leadership to a voter that has stored committed entries that this member
 // has not. Voters with the longest logs are tried first; attempt selects among them.
-func (r *Replica) handOver(attempt int) {
+func (r *Replica) transferFromStalledDisk(attempt int) {
 	committed := r.node.BasicStatus().GetCommit()
 	if committed <= r.storage.log.LastIndex() {
 		return
 	}
-	able := r.otherVoters(committed, func(_, match uint64) uint64 { return match })
-	if len(able) == 0 {
+	candidates := r.votersAtIndex(committed, func(_, match uint64) uint64 { return match })
+	if len(candidates) == 0 {
 		return
 	}
-	to := able[attempt%len(able)]
+	to := candidates[attempt%len(candidates)]
 	r.logger.Warn("the disk is stalled; transferring leadership to another member", "member", idString(r.id), "to", idString(to))
 	r.TransferLeader(to)
 }
 
 // votersAtIndex returns the other voters whose index is at least minIndex, highest first. index returns the
 // index to compare for a voter, given its ID and match index.
-func (r *Replica) otherVoters(least uint64, index func(id, match uint64) uint64) (ids []uint64) {
-	got := map[uint64]uint64{}
+func (r *Replica) votersAtIndex(minIndex uint64, index func(id, match uint64) uint64) (ids []uint64) {
+	indexes := map[uint64]uint64{}
 	r.node.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
-		if i := index(id, pr.Match); id != r.id && kind == raft.ProgressTypePeer && i >= least {
-			got[id] = i
+		if i := index(id, pr.Match); id != r.id && kind == raft.ProgressTypePeer && i >= minIndex {
+			indexes[id] = i
 			ids = append(ids, id)
 		}
 	})
-	slices.SortFunc(ids, func(a, b uint64) int { return cmp.Or(cmp.Compare(got[b], got[a]), cmp.Compare(a, b)) })
+	slices.SortFunc(ids, func(a, b uint64) int { return cmp.Or(cmp.Compare(indexes[b], indexes[a]), cmp.Compare(a, b)) })
 	return ids
 }

@@ -10,7 +10,7 @@ import (
 
 // A leader with a stalled disk transfers leadership within two election timeouts, whichever member is
 // writing. It does not lead again until its disk resumes, and rejoins without a term change.
-func TestLeaderWithHangingDiskHandsOver(t *testing.T) {
+func TestDiskStallTransfersLeadership(t *testing.T) {
 	for _, n := range []int{3, 5, 7} {
 		for _, writer := range []string{"the leader", "a follower"} {
 			t.Run(fmt.Sprintf("%d members, %s writes", n, writer), func(t *testing.T) {
@@ -32,7 +32,7 @@ func TestLeaderWithHangingDiskHandsOver(t *testing.T) {
 				if len(next) != 1 || next[0] == 1 {
 					t.Fatalf("%v lead after two election timeouts", next)
 				}
-				if waiting := old.Proposals.waiting.len(); waiting != 0 {
+				if waiting := old.Proposals.queued.len(); waiting != 0 {
 					t.Errorf("%d commands still wait at the old leader", waiting)
 				}
 				term := g.members[next[0]-1].Status().Term
@@ -41,7 +41,7 @@ func TestLeaderWithHangingDiskHandsOver(t *testing.T) {
 				if got := g.leaders(); !slices.Equal(got, next) {
 					t.Errorf("%v lead while the disk of 1 hangs, want %v", got, next)
 				}
-				g.goOn(old)
+				g.resumeDisk(old)
 				g.tick(30)
 				if s := old.Status(); s.Leader != next[0] || s.Term != term {
 					t.Errorf("after the hang, member 1 knows leader %d of term %d, want %d of %d", s.Leader, s.Term, next[0], term)
@@ -53,7 +53,7 @@ func TestLeaderWithHangingDiskHandsOver(t *testing.T) {
 
 // The leader's disk may be so slow that other members always propose again before an append completes. The
 // leader's own commands must not starve.
-func TestLeaderProposesBesideOthers(t *testing.T) {
+func TestLeaderCommandsDoNotStarve(t *testing.T) {
 	g := newGroup(t, 3)
 	leader, other := g.members[0], g.members[1]
 	g.hanging[leader] = nil // until store is called
@@ -73,13 +73,13 @@ func TestLeaderProposesBesideOthers(t *testing.T) {
 		g.store(leader, oldest)
 		g.settle()
 	}
-	if n := leader.Proposals.waiting.len(); n != 0 {
+	if n := leader.Proposals.queued.len(); n != 0 {
 		t.Errorf("%d commands of the leader still wait after three appends", n)
 	}
 }
 
 // The stalled append that commands are waiting for may contain no entry.
-func TestLeaderWithHangingDiskAndNoEntry(t *testing.T) {
+func TestDiskStallWithoutEntries(t *testing.T) {
 	g := newGroup(t, 3)
 	old := g.members[0]
 	g.hanging[old] = nil
@@ -95,7 +95,7 @@ func TestLeaderWithHangingDiskAndNoEntry(t *testing.T) {
 }
 
 // A leadership transfer to an unreachable member may already be in progress.
-func TestLeaderWithHangingDiskAfterAVainTransfer(t *testing.T) {
+func TestDiskStallAfterFailedTransfer(t *testing.T) {
 	g := newGroup(t, 5)
 	old := g.members[0]
 	g.hanging[old], g.cut[g.members[1]] = nil, true
@@ -123,7 +123,7 @@ func TestLeaderStaysWithoutAMajorityOfDisks(t *testing.T) {
 	if got, s := g.leaders(), g.members[0].Status(); !slices.Equal(got, []uint64{1}) || s.Term != term {
 		t.Fatalf("%v lead, in term %d instead of %d", got, s.Term, term)
 	}
-	g.goOn(g.members[1])
+	g.resumeDisk(g.members[1])
 	g.tick(30)
 	if got := g.leaders(); len(got) != 1 || got[0] == 1 {
 		t.Errorf("%v lead once a majority can write", got)
@@ -140,7 +140,7 @@ func TestLeaderWithSlowDiskStays(t *testing.T) {
 			t.Fatal(err)
 		}
 		g.tick(8)
-		g.goOn(old)
+		g.resumeDisk(old)
 	}
 	if got := g.leaders(); !slices.Equal(got, []uint64{1}) {
 		t.Errorf("%v lead", got)

@@ -13,36 +13,36 @@ import (
 // An index checkpoint may be stored next to an engine. Unless a compaction has removed rows since it was
 // written, startup loads the checkpoint and scans only the newer rows, instead of all rows.
 const (
-	imageSuffix = ".index"
+	checkpointSuffix = ".index"
 	// tempSuffix marks a checkpoint that is still being written.
-	newSuffix = ".new"
+	tempSuffix = ".new"
 )
 
 // ErrNoCheckpointSpace means that the volume has no space for an index checkpoint. The only consequence is a
 // slower next startup.
-var ErrNoImageRoom = errors.New("replica: not enough free space on the volume for an index checkpoint")
+var ErrNoCheckpointSpace = errors.New("replica: not enough free space on the volume for an index checkpoint")
 
 // OpenState opens the state machine on the current engine, using its index checkpoint if that is valid.
 func (e *Engines) OpenState(o state.Options) (*state.Machine, error) {
-	image, err := e.OpenImage()
+	checkpoint, err := e.OpenCheckpoint()
 	if err != nil {
-		if o.OnImage != nil {
-			o.OnImage(err)
+		if o.OnCheckpoint != nil {
+			o.OnCheckpoint(err)
 		}
 		return state.Open(o)
 	}
-	if image == nil {
+	if checkpoint == nil {
 		return state.Open(o)
 	}
-	o.Image = image
+	o.Checkpoint = checkpoint
 	m, err := state.Open(o)
-	_ = image.Close() // read-only
+	_ = checkpoint.Close() // read-only
 	return m, err
 }
 
 // OpenCheckpoint opens the current engine's index checkpoint. It returns nil if there is none.
-func (e *Engines) OpenImage() (io.ReadCloser, error) {
-	f, err := e.fs.Open(e.path(e.current) + imageSuffix)
+func (e *Engines) OpenCheckpoint() (io.ReadCloser, error) {
+	f, err := e.fs.Open(e.path(e.current) + checkpointSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -60,63 +60,63 @@ func (e *Engines) OpenImage() (io.ReadCloser, error) {
 }
 
 // WriteCheckpoint replaces the current engine's index checkpoint with the content that write produces.
-func (e *Engines) WriteImage(write func(io.WriterAt) error) error {
-	i := e.NewImage()
-	if err := i.Write(write); err != nil {
+func (e *Engines) WriteCheckpoint(write func(io.WriterAt) error) error {
+	c := e.NewCheckpoint()
+	if err := c.Write(write); err != nil {
 		return err
 	}
-	return i.Use()
+	return c.Commit()
 }
 
 // RemoveCheckpointIfFull removes the current engine's index checkpoint if the volume is short of space, and
 // then returns ErrNoCheckpointSpace, meaning that no new checkpoint should be written either. Call it before
 // a flush.
-func (e *Engines) MakeRoom() error {
-	if e.HasImageRoom == nil || e.HasImageRoom() {
+func (e *Engines) RemoveCheckpointIfFull() error {
+	if e.HasCheckpointSpace == nil || e.HasCheckpointSpace() {
 		return nil
 	}
-	if err := e.NewImage().RemoveLast(); err != nil {
+	if err := e.NewCheckpoint().RemovePrevious(); err != nil {
 		return err
 	}
-	return ErrNoImageRoom
+	return ErrNoCheckpointSpace
 }
 
 // Checkpoint is a new index checkpoint for an engine. It is written to a temporary file, and then committed
 // or discarded.
-type Image struct {
-	fs      disk.FS
-	dir     string
-	name    string
-	hasRoom func() bool
+type Checkpoint struct {
+	fs       disk.FS
+	dir      string
+	name     string
+	hasSpace func() bool
 }
 
 // NewCheckpoint returns a Checkpoint for the current engine. It does not write anything yet.
-func (e *Engines) NewImage() Image {
+func (e *Engines) NewCheckpoint() Checkpoint {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return Image{e.fs, e.dir, e.path(e.current) + imageSuffix, e.HasImageRoom}
+	return Checkpoint{e.fs, e.dir, e.path(e.current) + checkpointSuffix, e.HasCheckpointSpace}
 }
 
 // Write writes the content that write produces to the temporary file, and syncs it.
-func (i Image) Write(write func(io.WriterAt) error) error {
-	f, err := i.fs.Create(i.name + newSuffix)
+func (c Checkpoint) Write(write func(io.WriterAt) error) error {
+	f, err := c.fs.Create(c.name + tempSuffix)
 	if err != nil {
 		return fmt.Errorf("write the index checkpoint: %w", err)
 	}
-	if err = write(&gentleFile{File: f, hasRoom: i.hasRoom}); err == nil {
+	if err = write(&incrementalSyncFile{File: f, hasSpace: c.hasSpace}); err == nil {
 		err = f.Sync()
 	}
 	if err := errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("write the index checkpoint: %w", errors.Join(err, i.Drop()))
+		return fmt.Errorf("write the index checkpoint: %w", errors.Join(err, c.Discard()))
 	}
 	return nil
 }
 
 // Commit durably replaces the previous checkpoint with the one that was written.
-func (i Image) Use() error {
-	err := i.fs.Rename(i.name+newSuffix, i.name)
+func (c Checkpoint) Commit() error {
+	err := c.fs.Rename(c.name+tempSuffix, c.name)
 	if err == nil {
-		err = i.fs.SyncDir(i.dir)
+		err = c.fs.SyncDir(c.dir)
 	}
 	if err != nil {
 		return fmt.Errorf("commit the index checkpoint: %w", err)
@@ -125,34 +125,34 @@ func (i Image) Use() error {
 }
 
 // RemovePrevious removes the checkpoint that Commit would replace, if there is one.
-func (i Image) RemoveLast() error {
-	if err := i.fs.Remove(i.name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func (c Checkpoint) RemovePrevious() error {
+	if err := c.fs.Remove(c.name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the index checkpoint: %w", err)
 	}
 	return nil
 }
 
 // Discard removes the temporary file of a written checkpoint.
-func (i Image) Drop() error { return i.fs.Remove(i.name + newSuffix) }
+func (c Checkpoint) Discard() error { return c.fs.Remove(c.name + tempSuffix) }
 
 // syncEveryBytes is how much of a checkpoint is written between syncs. Syncing much more at once would delay
 // the WAL's syncs.
 const syncEveryBytes = 1 << 20
 
 // incrementalSyncFile syncs after every syncEveryBytes, and fails when the volume runs low on space.
-type gentleFile struct {
+type incrementalSyncFile struct {
 	disk.File
-	hasRoom  func() bool
-	unsynced int
+	hasSpace      func() bool
+	unsyncedBytes int
 }
 
 // WriteAt implements io.WriterAt.
-func (f *gentleFile) WriteAt(b []byte, at int64) (int, error) {
+func (f *incrementalSyncFile) WriteAt(b []byte, at int64) (int, error) {
 	n, err := f.File.WriteAt(b, at)
-	if f.unsynced += n; err == nil && f.unsynced >= syncEveryBytes {
-		f.unsynced = 0
-		if f.hasRoom != nil && !f.hasRoom() {
-			return n, ErrNoImageRoom
+	if f.unsyncedBytes += n; err == nil && f.unsyncedBytes >= syncEveryBytes {
+		f.unsyncedBytes = 0
+		if f.hasSpace != nil && !f.hasSpace() {
+			return n, ErrNoCheckpointSpace
 		}
 		err = f.Sync()
 	}

@@ -15,8 +15,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// keyspaceFacts describes a keyspace, so that requests can target keys and revisions that exist.
-type seen struct {
+// keyspaceDNSState describes a keyspace, so that requests can target keys and revisions that exist.
+type keyspaceFacts struct {
 	id             state.KeyspaceID
 	rev, compacted int64
 	authRevision   uint64
@@ -26,18 +26,18 @@ type seen struct {
 }
 
 // observe records the current state of all keyspaces, and selects the default keyspace for the next requests.
-func (g *requests) look(m *state.Machine) {
+func (g *requestGenerator) observe(m *state.Machine) {
 	g.all = g.all[:0]
 	for _, k := range keyspacesOf(m) {
 		i := k.Info()
-		s := seen{id: k.ID(), filling: i.Filling && i.Group == 0 && i.From == 0}
+		s := keyspaceFacts{id: k.ID(), filling: i.Importing && i.Group == 0 && i.Replaces == 0}
 		if k.Ready() {
 			s.rev, s.compacted = k.KV().Rev(), k.KV().CompactRev()
 			s.authRevision, s.authEnabled = k.Auth().Revision(), k.Auth().Enabled()
 		}
 		g.all = append(g.all, s)
 	}
-	g.seen = g.all[0]
+	g.keyspaceFacts = g.all[0]
 }
 
 // keyspacesOf lists all keyspaces, the default one first.
@@ -46,21 +46,21 @@ func keyspacesOf(m *state.Machine) []*state.Keyspace {
 }
 
 // choose selects the keyspace for the next requests, usually the default one.
-func (g *requests) choose() {
-	g.seen = g.all[0]
+func (g *requestGenerator) choose() {
+	g.keyspaceFacts = g.all[0]
 	if g.oneIn(3) {
-		g.seen = g.all[g.rng.IntN(len(g.all))]
+		g.keyspaceFacts = g.all[g.rng.IntN(len(g.all))]
 	}
 }
 
 // keyspaceCommand creates, fills, opens, changes, moves or deletes a keyspace.
-func (g *requests) keyspaceCommand() state.Command {
+func (g *requestGenerator) keyspaceCommand() state.Command {
 	id := g.all[g.rng.IntN(len(g.all))].id
 	if g.oneIn(3) {
 		return g.moveCommand(id)
 	}
 	importing := id
-	if i := slices.IndexFunc(g.all, func(s seen) bool { return s.filling }); i >= 0 && !g.oneIn(5) {
+	if i := slices.IndexFunc(g.all, func(s keyspaceFacts) bool { return s.filling }); i >= 0 && !g.oneIn(5) {
 		importing = g.all[i].id
 	}
 	name := fmt.Sprintf("t%d", g.rng.IntN(5))
@@ -69,13 +69,13 @@ func (g *requests) keyspaceCommand() state.Command {
 		g.home += g.rng.Uint64N(3)
 		g.placed++ // an ID is never reused
 		id := state.KeyspaceID(engine.FirstKeyspace) + g.placed
-		return g.place(g.home-g.rng.Uint64N(min(g.home, 1)+1), &state.KeyspaceInfo{ID: id, Name: name, Filling: g.oneIn(2)})
+		return g.place(g.home-g.rng.Uint64N(min(g.home, 1)+1), &state.KeyspaceInfo{ID: id, Name: name, Importing: g.oneIn(2)})
 	case n < 8:
 		return state.CreateKeyspace(name, state.KeyspaceSettings{QuotaBytes: g.rng.Int64N(9)}, g.oneIn(2))
 	case n < 12:
-		return state.FillKeyspace(importing, g.contents(importing))
+		return state.ImportRows(importing, g.contents(importing))
 	case n < 16:
-		return state.OpenKeyspace(importing)
+		return state.FinishImport(importing)
 	case g.group != state.FirstGroup && g.oneIn(2):
 		return g.retireCommand(id)
 	case g.group != state.FirstGroup:
@@ -88,7 +88,7 @@ func (g *requests) keyspaceCommand() state.Command {
 	}
 	switch g.rng.IntN(4) {
 	case 0:
-		return state.DiscardKeyspace(id, g.rng.Int64N(9))
+		return state.DeleteKeyspaceAtRev(id, g.rng.Int64N(9))
 	case 1, 2:
 		return g.retireCommand(id)
 	}
@@ -96,17 +96,17 @@ func (g *requests) keyspaceCommand() state.Command {
 }
 
 // displace returns the command that permanently deletes a keyspace, and records the index of the deletion.
-func (g *requests) displace(id state.KeyspaceID) state.Command {
+func (g *requestGenerator) displace(id state.KeyspaceID) state.Command {
 	g.home++
 	if g.deletedAt[id] == 0 {
 		g.deletedAt[id] = g.home
 	}
-	return state.DisplaceKeyspace(g.home, id)
+	return state.RemovePlacement(g.home, id)
 }
 
 // place returns the command that creates a keyspace in this group. For a deleted keyspace it uses an index
 // before the deletion, as a leader with a stale state would.
-func (g *requests) place(at uint64, i *state.KeyspaceInfo) state.Command {
+func (g *requestGenerator) place(at uint64, i *state.KeyspaceInfo) state.Command {
 	if deleted := g.deletedAt[i.ID]; deleted != 0 {
 		at = min(at, deleted-1)
 	}
@@ -114,7 +114,7 @@ func (g *requests) place(at uint64, i *state.KeyspaceInfo) state.Command {
 }
 
 // retireCommand soft-deletes or undeletes a keyspace.
-func (g *requests) retireCommand(id state.KeyspaceID) state.Command {
+func (g *requestGenerator) retireCommand(id state.KeyspaceID) state.Command {
 	if g.oneIn(2) {
 		// Soft-deleted keyspaces are not in g.all.
 		id = state.KeyspaceID(engine.FirstKeyspace) + state.KeyspaceID(g.rng.IntN(20))
@@ -122,16 +122,16 @@ func (g *requests) retireCommand(id state.KeyspaceID) state.Command {
 		if g.group != state.FirstGroup {
 			return g.place(g.home, i)
 		}
-		return state.ReviveKeyspace(id, i.Name)
+		return state.UndeleteKeyspace(id, i.Name)
 	}
 	if g.group != state.FirstGroup {
-		return state.ShelveKeyspace(g.home, &state.KeyspaceInfo{ID: id, DeletedAt: 1})
+		return state.SoftDeletePlacement(g.home, &state.KeyspaceInfo{ID: id, DeletedAt: 1})
 	}
-	return state.RetireKeyspace(id, g.rng.Int64N(9), time.UnixMilli(g.rng.Int64N(9)))
+	return state.SoftDeleteKeyspace(id, g.rng.Int64N(9), time.UnixMilli(g.rng.Int64N(9)))
 }
 
 // moveCommand returns one of the commands of a keyspace move.
-func (g *requests) moveCommand(id state.KeyspaceID) state.Command {
+func (g *requestGenerator) moveCommand(id state.KeyspaceID) state.Command {
 	target := g.all[len(g.all)-1].id // the newest one may be the copy of a move
 	if g.group != state.FirstGroup {
 		return state.FreezeKeyspace(id, target, g.oneIn(4))
@@ -151,13 +151,13 @@ func (g *requests) moveCommand(id state.KeyspaceID) state.Command {
 	case 7, 8:
 		return state.SwitchKeyspace(target, g.rng.Uint64N(9))
 	case 9:
-		return state.AbandonKeyspace(target)
+		return state.AbortImport(target)
 	}
 	return state.FreezeKeyspace(id, target, g.oneIn(4))
 }
 
 // contents returns random pairs, and sometimes the lease that some of them are attached to.
-func (g *requests) contents(id state.KeyspaceID) (f state.Filling) {
+func (g *requestGenerator) contents(id state.KeyspaceID) (f state.ImportChunk) {
 	for range g.rng.IntN(30) {
 		g.filled++
 		rev := g.filled
@@ -175,11 +175,11 @@ func (g *requests) contents(id state.KeyspaceID) (f state.Filling) {
 	if g.oneIn(2) {
 		b := engine.NewBatch()
 		lease.Lease{ID: 1, TTLSeconds: 9}.Stage(b, state.KeyspacePrefix(id))
-		others, err := state.FillBatch(b)
+		others, err := state.MetaRows(b)
 		if err != nil {
 			panic(err) // it has only such rows
 		}
-		f.Others = others
+		f.Meta = others
 	}
 	return f
 }

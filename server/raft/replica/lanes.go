@@ -10,53 +10,53 @@ import (
 const (
 	// If several keyspaces have queued commands, each adds up to quantumBytes to an entry in round-robin
 	// order. A command costs the length of its body plus commandOverheadBytes.
-	turnBytes    = 32 << 10
-	commandBytes = 256
+	quantumBytes         = 32 << 10
+	commandOverheadBytes = 256
 	// A keyspace other than the default one may use 1/keyspaceLimitDivisor of the limits on pending
 	// proposals.
-	keyspaceShare = 8
+	keyspaceLimitDivisor = 8
 )
 
 // fairQueue holds the commands that are waiting to be proposed, in one FIFO queue per keyspace. An entry is
 // filled from the queues in round-robin order, so that one keyspace's backlog does not starve the others.
-type lanes struct {
+type fairQueue struct {
 	// queues starts with the queue of the default keyspace. Invariant: the other queues are not empty.
-	all []*lane
+	queues []*keyspaceQueue
 	// next is the index of the queue that contributes first to the next entry.
-	turn int
+	next int
 	// pending counts the unfinished waiters of each keyspace except the default one.
-	pending map[state.KeyspaceID]*pendingOf
+	pending map[state.KeyspaceID]*pendingUsage
 }
 
-type lane struct {
+type keyspaceQueue struct {
 	keyspace state.KeyspaceID
 	waiters  []*Waiter
 }
 
-type pendingOf struct{ count, bytes int }
+type pendingUsage struct{ count, bytes int }
 
-func newLanes() lanes {
-	return lanes{all: []*lane{{}}, pending: map[state.KeyspaceID]*pendingOf{}}
+func newFairQueue() fairQueue {
+	return fairQueue{queues: []*keyspaceQueue{{}}, pending: map[state.KeyspaceID]*pendingUsage{}}
 }
 
 // admits reports whether a keyspace may have another pending command.
-func (l *lanes) admits(id state.KeyspaceID, limitBytes int) bool {
+func (l *fairQueue) admits(id state.KeyspaceID, limitBytes int) bool {
 	if id == state.DefaultKeyspace {
 		return true
 	}
 	p := l.pending[id]
-	return p == nil || p.count < maxPending/keyspaceShare && p.bytes < limitBytes/keyspaceShare
+	return p == nil || p.count < maxPending/keyspaceLimitDivisor && p.bytes < limitBytes/keyspaceLimitDivisor
 }
 
 // account adds a waiter to pending if n is 1, and removes it if n is -1.
-func (l *lanes) count(w *Waiter, n int) {
+func (l *fairQueue) account(w *Waiter, n int) {
 	id := w.command.Keyspace
 	if id == state.DefaultKeyspace {
 		return
 	}
 	p := l.pending[id]
 	if p == nil {
-		p = &pendingOf{}
+		p = &pendingUsage{}
 		l.pending[id] = p
 	}
 	p.count += n
@@ -66,24 +66,24 @@ func (l *lanes) count(w *Waiter, n int) {
 	}
 }
 
-func (l *lanes) lane(id state.KeyspaceID) *lane {
-	for _, a := range l.all {
+func (l *fairQueue) queueFor(id state.KeyspaceID) *keyspaceQueue {
+	for _, a := range l.queues {
 		if a.keyspace == id {
 			return a
 		}
 	}
-	a := &lane{keyspace: id}
-	l.all = append(l.all, a)
+	a := &keyspaceQueue{keyspace: id}
+	l.queues = append(l.queues, a)
 	return a
 }
 
-func (l *lanes) push(w *Waiter) {
-	a := l.lane(w.command.Keyspace)
+func (l *fairQueue) push(w *Waiter) {
+	a := l.queueFor(w.command.Keyspace)
 	a.waiters = append(a.waiters, w)
 }
 
 // pushFront requeues waiters at the front of their keyspaces' queues.
-func (l *lanes) putBack(waiters []*Waiter) {
+func (l *fairQueue) pushFront(waiters []*Waiter) {
 	for len(waiters) > 0 {
 		id := waiters[0].command.Keyspace
 		var same, others []*Waiter
@@ -94,28 +94,28 @@ func (l *lanes) putBack(waiters []*Waiter) {
 				others = append(others, w)
 			}
 		}
-		a := l.lane(id)
+		a := l.queueFor(id)
 		a.waiters, waiters = append(same, a.waiters...), others
 	}
 }
 
-func (l *lanes) len() (n int) {
-	for _, a := range l.all {
+func (l *fairQueue) len() (n int) {
+	for _, a := range l.queues {
 		n += len(a.waiters)
 	}
 	return n
 }
 
 // removeFinished removes the finished waiters.
-func (l *lanes) clean() {
-	for _, a := range l.all {
-		a.waiters = remaining(a.waiters)
+func (l *fairQueue) removeFinished() {
+	for _, a := range l.queues {
+		a.waiters = withoutFinished(a.waiters)
 	}
 	l.dropEmpty()
 }
 
-func (l *lanes) takeAll() (all []*Waiter) {
-	for _, a := range l.all {
+func (l *fairQueue) takeAll() (all []*Waiter) {
+	for _, a := range l.queues {
 		all = append(all, a.waiters...)
 		a.waiters = nil
 	}
@@ -123,77 +123,77 @@ func (l *lanes) takeAll() (all []*Waiter) {
 	return all
 }
 
-func (l *lanes) dropEmpty() {
-	if len(l.all) > 1 {
-		first := l.all[0]
-		l.all = append(l.all[:1], slices.DeleteFunc(l.all[1:], func(a *lane) bool { return len(a.waiters) == 0 })...)
-		l.all[0] = first
+func (l *fairQueue) dropEmpty() {
+	if len(l.queues) > 1 {
+		first := l.queues[0]
+		l.queues = append(l.queues[:1], slices.DeleteFunc(l.queues[1:], func(a *keyspaceQueue) bool { return len(a.waiters) == 0 })...)
+		l.queues[0] = first
 	}
 }
 
 // entryBuilder collects the commands of one Raft entry.
-type entry struct {
+type entryBuilder struct {
 	cmds    []state.Command
 	waiters []*Waiter
 	bytes   int
 }
 
 // An entryBuilder's buffers are reused if their capacity is at most maxReusedCommands.
-const keptCommands = 1024
+const maxReusedCommands = 1024
 
 // reset empties the builder.
-func (e *entry) reset() {
+func (e *entryBuilder) reset() {
 	clear(e.cmds)
 	clear(e.waiters)
-	if e.cmds, e.waiters, e.bytes = e.cmds[:0], e.waiters[:0], 0; cap(e.cmds) > keptCommands {
-		*e = entry{}
+	if e.cmds, e.waiters, e.bytes = e.cmds[:0], e.waiters[:0], 0; cap(e.cmds) > maxReusedCommands {
+		*e = entryBuilder{}
 	}
 }
 
 // fits reports whether a command fits into the entry. Any command fits into an empty entry.
-func (e *entry) hasRoom(w *Waiter) bool {
+func (e *entryBuilder) fits(w *Waiter) bool {
 	return len(e.cmds) == 0 || e.bytes+w.command.SizeBytes() <= maxEntryBytes && len(e.cmds) < maxEntryCommands
 }
 
 // take moves queued commands to an entry until it is full, and returns the number of finished waiters that it
 // discarded.
-func (l *lanes) take(e *entry) (over int) {
-	n := len(l.all)
+func (l *fairQueue) take(e *entryBuilder) (discarded int) {
+	n := len(l.queues)
 	if n == 1 {
-		_, over = l.all[0].take(e, math.MaxInt)
-		return over
+		_, discarded = l.queues[0].take(e, math.MaxInt)
+		return discarded
 	}
 	for more := true; more; {
 		more = false
 		for i := range n {
-			left, dropped := l.all[(l.turn+i)%n].take(e, turnBytes)
-			more = more || left
-			over += dropped
+			hasMore, dropped := l.queues[(l.next+i)%n].take(e, quantumBytes)
+			more = more || hasMore
+			discarded += dropped
 		}
 	}
-	l.turn = (l.turn + 1) % n
+	l.next = (l.next + 1) % n
 	l.dropEmpty()
-	return over
+	return discarded
 }
 
 // take moves about maxBytes of commands to an entry. more reports whether the next command would also fit.
-func (a *lane) take(e *entry, maxBytes int) (more bool, over int) {
+func (a *keyspaceQueue) take(e *entryBuilder, maxBytes int) (more bool, discarded int) {
 	taken := 0
 	for _, w := range a.waiters {
-		if w.over {
-			over++
+		if w.finished {
+			discarded++
 			taken++
 			continue
 		}
-		if more = e.hasRoom(w); !more || maxBytes <= 0 {
+		if more = e.fits(w); !more || maxBytes <= 0 {
 			break
 		}
 		e.cmds, e.waiters = append(e.cmds, w.command), append(e.waiters, w)
 		e.bytes += w.command.SizeBytes()
-		maxBytes -= w.command.SizeBytes() + commandBytes
+		maxBytes -= w.command.SizeBytes() + commandOverheadBytes
 		taken++
 		more = false
 	}
 	a.waiters = dropFirst(a.waiters, taken)
-	return more, over
+	return more, discarded
 }

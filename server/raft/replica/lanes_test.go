@@ -31,9 +31,9 @@ func nextEntry(t *testing.T, p *Proposals) []state.Command {
 	return cmds
 }
 
-// TestKeyspacesTakeTurns checks that waiting commands of one keyspace do not delay other
+// TestKeyspacesAreServedRoundRobin checks that waiting commands of one keyspace do not delay other
 // keyspaces.
-func TestKeyspacesTakeTurns(t *testing.T) {
+func TestKeyspacesAreServedRoundRobin(t *testing.T) {
 	p := NewProposals(state.Origin{Member: 1, Incarnation: 1})
 	for i := range 2 * maxEntryBytes / 1000 {
 		addCommand(t, p, loud, append(make([]byte, 1000), byte(i))...)
@@ -75,13 +75,13 @@ func TestKeyspaceCannotFillTheQueue(t *testing.T) {
 	addCommand(t, p, state.DefaultKeyspace, 1)
 	cmds := nextEntry(t, p)
 	p.resolve(p.origin, 1, func(int) Reply { return Reply{} })
-	if len(p.waiting.pending) != 0 || len(cmds) != n+1 {
-		t.Errorf("%d commands were resolved, and %d keyspaces are counted", len(cmds), len(p.waiting.pending))
+	if len(p.queued.pending) != 0 || len(cmds) != n+1 {
+		t.Errorf("%d commands were resolved, and %d keyspaces are counted", len(cmds), len(p.queued.pending))
 	}
 }
 
 // An entry that Raft dropped is proposed again before newer commands.
-func TestRefusedCommandsGoFirst(t *testing.T) {
+func TestRequeuedCommandsGoFirst(t *testing.T) {
 	p := NewProposals(state.Origin{Member: 1, Incarnation: 1})
 	addCommand(t, p, loud, 1)
 	addCommand(t, p, quiet, 2)
@@ -89,7 +89,7 @@ func TestRefusedCommandsGoFirst(t *testing.T) {
 	_, seq := p.takeEntry()
 	addCommand(t, p, loud, 4)
 	addCommand(t, p, quiet, 5)
-	p.takeBack(seq)
+	p.requeue(seq)
 	var of [2][]byte
 	for _, c := range nextEntry(t, p) {
 		i := slices.Index([]state.KeyspaceID{loud, quiet}, c.Keyspace)

@@ -52,7 +52,7 @@ func (r *metamorphic) compareCatalogs() {
 	}
 }
 
-func sameAnswer[Q, A proto.Message](r *metamorphic, q Q, ask func(*state.Keyspace, Q) (A, error)) {
+func compareResponses[Q, A proto.Message](r *metamorphic, q Q, ask func(*state.Keyspace, Q) (A, error)) {
 	r.t.Helper()
 	in, ok := r.inBoth(r.gen.id)
 	if !ok {
@@ -82,7 +82,7 @@ func (r *metamorphic) compareHashKV(id state.KeyspaceID, rev int64) {
 	var remembered bool
 	for i, k := range in {
 		hash, c, current, err := k.KV().HashKV(rev)
-		for errors.Is(err, mvcc.ErrDeleting) {
+		for errors.Is(err, mvcc.ErrDeletePending) {
 			_, err = r.sides[i].machine.Step(10, nil)
 			r.must(err)
 			hash, c, current, err = k.KV().HashKV(rev)
@@ -124,7 +124,7 @@ func (r *metamorphic) compareStates() {
 }
 
 // checkResults checks that an entry has the same results on whichever side and whenever it is applied.
-func (r *metamorphic) answered(l *logged, got state.EntryResult) {
+func (r *metamorphic) checkResults(l *logged, got state.EntryResult) {
 	h := fnv.New64a()
 	fmt.Fprint(h, got.Change.Applied, got.Change.Err)
 	for _, res := range got.Results {
@@ -132,8 +132,8 @@ func (r *metamorphic) answered(l *logged, got state.EntryResult) {
 			fmt.Fprint(h, res.Err)
 			continue
 		}
-		if res.Unread != nil {
-			r.must(res.Unread.Read(nil))
+		if res.Deferred != nil {
+			r.must(res.Deferred.Read(nil))
 		}
 		b, err := proto.MarshalOptions{Deterministic: true}.Marshal(res.Response)
 		r.must(err)
@@ -144,7 +144,7 @@ func (r *metamorphic) answered(l *logged, got state.EntryResult) {
 		for i, res := range got.Results {
 			if res.Err != nil {
 				r.refused++
-			} else if l.entry.Commands[i].Kind == state.KindKeyspaceOpen {
+			} else if l.entry.Commands[i].Kind == state.KindImportFinish {
 				r.imports++
 			}
 		}
@@ -154,8 +154,8 @@ func (r *metamorphic) answered(l *logged, got state.EntryResult) {
 }
 
 // checkEvents checks that a revision has the same events on whichever side and whenever it is applied.
-func (r *metamorphic) published(in state.KeyspaceID, e state.RevisionEvents) {
-	if len(e.Deletions) > 0 { // its events are in the rows, which the hashes cover
+func (r *metamorphic) checkEvents(in state.KeyspaceID, e state.RevisionEvents) {
+	if len(e.LargeDeletes) > 0 { // its events are in the rows, which the hashes cover
 		r.deletions++
 		return
 	}

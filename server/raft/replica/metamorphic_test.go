@@ -68,7 +68,7 @@ type digest uint64
 type metamorphic struct {
 	t    *testing.T
 	seed uint64
-	gen  *requests
+	gen  *requestGenerator
 	// fate is the random source for everything other than the operations.
 	fate  *rand.Rand
 	sides [2]*side
@@ -102,11 +102,11 @@ type side struct {
 }
 
 // randomRocksDB opens RocksDB with different settings each time.
-type anyRocks struct{ rng *rand.Rand }
+type randomRocksDB struct{ rng *rand.Rand }
 
-func (anyRocks) Name() string { return "rocksdb" }
+func (randomRocksDB) Name() string { return "rocksdb" }
 
-func (o anyRocks) Open(dir string) (engine.Engine, error) {
+func (o randomRocksDB) Open(dir string) (engine.Engine, error) {
 	pick := func(from ...int64) int64 { return from[o.rng.IntN(len(from))] }
 	trigger := int(pick(1, 2, 4, 8))
 	slowdown := trigger + int(pick(0, 4, 20))
@@ -127,11 +127,11 @@ func (o anyRocks) Open(dir string) (engine.Engine, error) {
 
 func newMetamorphic(t *testing.T, seed uint64) *metamorphic {
 	random := func(stream uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, stream)) }
-	gen := &requests{rng: random(1), group: metamorphicGroup(seed), deletedAt: map[state.KeyspaceID]uint64{}}
+	gen := &requestGenerator{rng: random(1), group: metamorphicGroup(seed), deletedAt: map[state.KeyspaceID]uint64{}}
 	r := &metamorphic{t: t, seed: seed, gen: gen, fate: random(2), events: map[revision]digest{}}
 	openers := [2]engine.Opener{memory.Opener{}, memory.Opener{}}
 	if rocksdb.Built {
-		openers[1] = anyRocks{random(3)}
+		openers[1] = randomRocksDB{random(3)}
 	}
 	for i, o := range openers {
 		s := &side{run: r, opener: o, rng: random(uint64(10 + i)), dir: filepath.Join(t.TempDir(), "engine")}
@@ -166,7 +166,7 @@ func (r *metamorphic) must(err error) {
 // members.
 func (r *metamorphic) chunk() {
 	kv := r.sides[0].machine.KV()
-	r.gen.look(r.sides[0].machine)
+	r.gen.observe(r.sides[0].machine)
 	for range 1 + r.fate.IntN(8) {
 		r.index++
 		e := r.gen.entry(r.index)
@@ -188,11 +188,11 @@ func (r *metamorphic) chunk() {
 	for range r.fate.IntN(12) {
 		r.read()
 	}
-	r.somethingElse()
+	r.disturb()
 }
 
 // disturb performs a random action on a member, such as a restart or a flush.
-func (r *metamorphic) somethingElse() {
+func (r *metamorphic) disturb() {
 	s := r.sides[r.fate.IntN(2)]
 	switch n := r.fate.IntN(400); {
 	case n < 25 || len(r.log) > 4000:
@@ -239,10 +239,10 @@ func (r *metamorphic) read() {
 	r.gen.choose()
 	if r.fate.IntN(5) == 0 {
 		q := r.gen.txn(0, true)
-		sameAnswer(r, q, (*state.Keyspace).ReadTxn)
+		compareResponses(r, q, (*state.Keyspace).ReadTxn)
 		return
 	}
-	sameAnswer(r, r.gen.rangeRequest(), (*state.Keyspace).Range)
+	compareResponses(r, r.gen.rangeRequest(), (*state.Keyspace).Range)
 }
 
 func (s *side) view() engine.Reader {
@@ -263,7 +263,7 @@ func (s *side) open() {
 func (s *side) use(e engine.Engine) {
 	o := state.Options{Engine: e, Group: metamorphicGroup(s.run.seed)}
 	if s == s.run.sides[1] {
-		o.MaxDeletedKeys, o.MaxAnswersBytes = 1+s.rng.IntN(3), 1+s.rng.IntN(100)
+		o.MaxDeletedKeys, o.ReadBudgetBytes = 1+s.rng.IntN(3), 1+s.rng.IntN(100)
 	}
 	m, err := state.Open(o)
 	s.run.must(err)
@@ -314,7 +314,7 @@ func (s *side) install(from *side) {
 	s.run.must(err)
 	index, _, err := ReadSnapshot(&stream, metamorphicGroup(s.run.seed), imported.Engine)
 	s.run.must(err)
-	s.run.must(errors.Join(imported.Adopt(), s.machine.Close(), s.engines.RemoveReplaced()))
+	s.run.must(errors.Join(imported.Activate(), s.machine.Close(), s.engines.RemoveReplaced()))
 	s.use(imported.Engine)
 	if applied, _ := s.machine.Applied(); applied != index {
 		s.run.failf("a snapshot of index %d opens at %d", index, applied)
@@ -335,14 +335,14 @@ func (s *side) catchUp() {
 		s.run.must(err)
 		n = len(out.Entries)
 		for i := range n {
-			s.run.answered(&todo[i], out.Entries[i])
+			s.run.checkResults(&todo[i], out.Entries[i])
 		}
 		for _, e := range out.Events {
-			s.run.published(state.DefaultKeyspace, e)
+			s.run.checkEvents(state.DefaultKeyspace, e)
 		}
 		for _, k := range out.Keyspaces {
 			for _, e := range k.Events {
-				s.run.published(k.Keyspace.ID(), e)
+				s.run.checkEvents(k.Keyspace.ID(), e)
 			}
 		}
 		todo = todo[n:]

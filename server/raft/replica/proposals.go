@@ -33,12 +33,12 @@ type pendingEntry struct {
 	waiters []*Waiter
 	// unfinished counts the waiters that are not finished. At 0 the entry is no longer tracked, because it
 	// may have been lost on its way to the leader.
-	open int
+	unfinished int
 	// index is the entry's index in this member's log, or 0 if it is not there. requeueSuperseded uses it to
 	// detect that the entry was overwritten.
 	index uint64
 	// inDoubtSince is set if the entry may have been lost on its way to the leader.
-	doubt *doubt
+	inDoubtSince *disconnect
 }
 
 // Proposals tracks this member's proposals from Add to their reply. An entry is identified by the member ID,
@@ -50,9 +50,9 @@ type Proposals struct {
 
 	mu sync.Mutex
 	// queued holds the commands that have not been proposed yet.
-	waiting lanes
+	queued fairQueue
 	// builder is reused to build each entry.
-	next entry
+	builder entryBuilder
 	// changes holds the queued membership changes. Each needs its own entry.
 	changes []*Waiter
 	// abandoned counts the abandoned waiters that are still in queued and changes.
@@ -63,7 +63,7 @@ type Proposals struct {
 	limitBytes int
 	// inflight holds the proposed entries by their first sequence number.
 	inflight map[uint64]*pendingEntry
-	doubts   doubts
+	doubts   doubtTracker
 	// pending counts the unfinished waiters, and pendingBytes is the size of their commands. Counts reads
 	// pending and failed without mu.
 	pending      atomic.Int64
@@ -75,31 +75,31 @@ type Proposals struct {
 
 // NewProposals returns the Proposals for one run of a member. origin must never have been used before.
 func NewProposals(origin state.Origin) *Proposals {
-	return &Proposals{origin: origin, nextSeq: 1, limitBytes: maxPendingBytes, inflight: map[uint64]*pendingEntry{}, waiting: newLanes()}
+	return &Proposals{origin: origin, nextSeq: 1, limitBytes: maxPendingBytes, inflight: map[uint64]*pendingEntry{}, queued: newFairQueue()}
 }
 
 // Add queues a command. The caller must then wake the raft goroutine.
 func (p *Proposals) Add(c state.Command) (*Waiter, error) {
-	return p.await(&Waiter{command: c})
+	return p.addWithChannel(&Waiter{command: c})
 }
 
 // AddAsync queues a command whose reply is delivered to receiver, unless Abandon is called first. The caller
 // allocates w, which may be embedded in the receiver.
-func (p *Proposals) AddThen(w *Waiter, c state.Command, receiver Receiver) error {
+func (p *Proposals) AddAsync(w *Waiter, c state.Command, receiver Receiver) error {
 	w.command, w.receiver = c, receiver
-	if w.Since.IsZero() {
-		w.Since = time.Now()
+	if w.StartedAt.IsZero() {
+		w.StartedAt = time.Now()
 	}
 	return p.add(w)
 }
 
 // AddChange queues a membership change.
 func (p *Proposals) AddChange(c state.MemberChange) (*Waiter, error) {
-	return p.await(&Waiter{change: &c})
+	return p.addWithChannel(&Waiter{change: &c})
 }
 
-func (p *Proposals) await(w *Waiter) (*Waiter, error) {
-	w.reply = make(replies, 1)
+func (p *Proposals) addWithChannel(w *Waiter) (*Waiter, error) {
+	w.reply = make(replyChan, 1)
 	w.receiver = w.reply
 	if err := p.add(w); err != nil {
 		return nil, err
@@ -114,7 +114,7 @@ func (p *Proposals) add(w *Waiter) error {
 	switch {
 	case p.stopped:
 		return ErrStopped
-	case p.pending.Load() >= maxPending || p.pendingBytes >= p.limitBytes || !p.waiting.admits(w.command.Keyspace, p.limitBytes):
+	case p.pending.Load() >= maxPending || p.pendingBytes >= p.limitBytes || !p.queued.admits(w.command.Keyspace, p.limitBytes):
 		p.failed.Add(1)
 		return ErrTooManyRequests
 	}
@@ -125,80 +125,80 @@ func (p *Proposals) add(w *Waiter) error {
 		p.changes = append(p.changes, w)
 		return nil
 	}
-	p.waiting.count(w, 1)
-	p.waiting.push(w)
+	p.queued.account(w, 1)
+	p.queued.push(w)
 	return nil
 }
 
 // Abandon stops waiting for a proposal. A command that has not been proposed yet is dropped; any other may
 // still take effect. Abandon returns false if the waiter has already received its reply.
-func (p *Proposals) Forget(w *Waiter) bool { return p.forget(w) != nil }
+func (p *Proposals) Abandon(w *Waiter) bool { return p.abandon(w) != nil }
 
 // abandon implements Abandon. It returns the receiver, or nil if the waiter has already received its reply.
-func (p *Proposals) forget(w *Waiter) Receiver {
+func (p *Proposals) abandon(w *Waiter) Receiver {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if w.over {
+	if w.finished {
 		return nil
 	}
 	receiver := w.receiver
 	p.failed.Add(1)
-	p.drop(w)
+	p.finish(w)
 	if w.entry != nil {
 		return receiver
 	}
-	if p.abandoned++; p.abandoned > minAbandoned+(p.waiting.len()+len(p.changes))/2 {
-		p.waiting.clean()
-		p.changes, p.abandoned = remaining(p.changes), 0
+	if p.abandoned++; p.abandoned > minAbandoned+(p.queued.len()+len(p.changes))/2 {
+		p.queued.removeFinished()
+		p.changes, p.abandoned = withoutFinished(p.changes), 0
 	}
 	return receiver
 }
 
 // Expired returns the waiters of AddAsync that have waited for at least timeout or are past their deadline.
 // morePending reports whether other such waiters remain.
-func (p *Proposals) Late(now time.Time, limit time.Duration) (late []*Waiter, others bool) {
-	look := func(waiters []*Waiter) {
+func (p *Proposals) Expired(now time.Time, timeout time.Duration) (expired []*Waiter, morePending bool) {
+	check := func(waiters []*Waiter) {
 		for _, w := range waiters {
 			switch {
-			case w.over || w.reply != nil:
-			case now.Sub(w.Since) >= limit, !w.Deadline.IsZero() && now.After(w.Deadline):
-				late = append(late, w)
+			case w.finished || w.reply != nil:
+			case now.Sub(w.StartedAt) >= timeout, !w.Deadline.IsZero() && now.After(w.Deadline):
+				expired = append(expired, w)
 			default:
-				others = true
+				morePending = true
 			}
 		}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, a := range p.waiting.all {
-		look(a.waiters)
+	for _, a := range p.queued.queues {
+		check(a.waiters)
 	}
 	for _, e := range p.inflight {
-		look(e.waiters)
+		check(e.waiters)
 	}
-	return late, others
+	return expired, morePending
 }
 
 // finish marks a waiter as finished, and stops tracking its entry if no other waiter needs it. The caller
 // must hold mu.
-func (p *Proposals) drop(w *Waiter) {
-	w.over = true
+func (p *Proposals) finish(w *Waiter) {
+	w.finished = true
 	if w.change == nil {
-		p.waiting.count(w, -1)
+		p.queued.account(w, -1)
 	}
 	p.pending.Add(-1)
 	p.pendingBytes -= w.command.SizeBytes()
-	w.command.Body, w.command.KeptBytes = nil, 0
+	w.command.Body, w.command.RewrittenBytes = nil, 0
 	if e := w.entry; e != nil {
-		if e.open--; e.open == 0 {
+		if e.unfinished--; e.unfinished == 0 {
 			delete(p.inflight, e.seq)
 		}
 	}
 }
 
 // withoutFinished removes the finished waiters from the slice, in place.
-func remaining(waiters []*Waiter) []*Waiter {
-	return slices.DeleteFunc(waiters, func(w *Waiter) bool { return w.over })
+func withoutFinished(waiters []*Waiter) []*Waiter {
+	return slices.DeleteFunc(waiters, func(w *Waiter) bool { return w.finished })
 }
 
 // Counts returns the number of pending proposals, and the total number that were abandoned or rejected. It
@@ -211,14 +211,14 @@ func (p *Proposals) Counts() (pending int, failed uint64) {
 func (p *Proposals) Stop() {
 	p.mu.Lock()
 	p.stopped = true
-	all := append(p.waiting.takeAll(), p.changes...)
+	all := append(p.queued.takeAll(), p.changes...)
 	p.changes, p.abandoned = nil, 0
 	for _, e := range p.inflight {
 		all = append(all, e.waiters...)
 	}
-	p.end(all)
+	p.finishAll(all)
 	p.mu.Unlock()
-	reply(all, func(int) Reply { return Reply{Err: ErrStopped} })
+	deliverReplies(all, func(int) Reply { return Reply{Err: ErrStopped} })
 }
 
 // takeEntry builds an entry from queued commands, and returns its data and first sequence number. data is nil
@@ -226,8 +226,8 @@ func (p *Proposals) Stop() {
 func (p *Proposals) takeEntry() (data []byte, firstSeq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	e := &p.next
-	p.abandoned -= p.waiting.take(e)
+	e := &p.builder
+	p.abandoned -= p.queued.take(e)
 	if len(e.cmds) == 0 {
 		return nil, 0
 	}
@@ -239,7 +239,7 @@ func (p *Proposals) takeEntry() (data []byte, firstSeq uint64) {
 
 // track starts tracking an entry, and returns its first sequence number.
 func (p *Proposals) track(waiters []*Waiter) uint64 {
-	e := &pendingEntry{seq: p.nextSeq, waiters: waiters, open: len(waiters)}
+	e := &pendingEntry{seq: p.nextSeq, waiters: waiters, unfinished: len(waiters)}
 	p.nextSeq += uint64(len(waiters))
 	p.inflight[e.seq] = e
 	for _, w := range waiters {
@@ -256,7 +256,7 @@ func (p *Proposals) withdraw(seq uint64) []*Waiter {
 		return nil
 	}
 	delete(p.inflight, seq)
-	waiters := remaining(e.waiters)
+	waiters := withoutFinished(e.waiters)
 	for _, w := range waiters {
 		w.entry = nil
 	}
@@ -264,21 +264,21 @@ func (p *Proposals) withdraw(seq uint64) []*Waiter {
 }
 
 // requeue requeues the commands of an entry that Raft dropped. The entry must not be in any log or message.
-func (p *Proposals) takeBack(firstSeq uint64) {
+func (p *Proposals) requeue(firstSeq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.waiting.putBack(p.withdraw(firstSeq))
+	p.queued.pushFront(p.withdraw(firstSeq))
 }
 
 // requeueAll requeues the commands of several entries, preserving their order.
-func (p *Proposals) takeBackAll(firstSeqs []uint64) {
+func (p *Proposals) requeueAll(firstSeqs []uint64) {
 	if len(firstSeqs) == 0 {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, seq := range slices.Backward(firstSeqs) {
-		p.waiting.putBack(p.withdraw(seq))
+		p.queued.pushFront(p.withdraw(seq))
 	}
 }
 
@@ -297,7 +297,7 @@ func (p *Proposals) isOwn(e *raftpb.Entry) (firstSeq uint64, own bool) {
 }
 
 // hasWaiters reports whether anyone on this member is waiting for the results of an entry.
-func (p *Proposals) awaits(id identity) bool {
+func (p *Proposals) hasWaiters(id proposalID) bool {
 	if id.origin != p.origin {
 		return false
 	}
@@ -318,34 +318,34 @@ func (p *Proposals) resolve(origin state.Origin, firstSeq uint64, result func(i 
 		p.mu.Unlock()
 		return
 	}
-	p.end(e.waiters)
+	p.finishAll(e.waiters)
 	p.mu.Unlock()
-	reply(e.waiters, result)
+	deliverReplies(e.waiters, result)
 }
 
 // requeueSuperseded finds the tracked entries whose log position, at or below the applied index, was
 // overwritten, so that they can never be committed. It requeues their proposals, and reports whether there
 // were any.
-func (p *Proposals) superseded(applied uint64) bool {
+func (p *Proposals) requeueSuperseded(applied uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var gone []uint64
+	var overwritten []uint64
 	for seq, e := range p.inflight {
 		if e.index != 0 && e.index <= applied {
-			gone = append(gone, seq)
+			overwritten = append(overwritten, seq)
 		}
 	}
-	slices.Sort(gone) // requeue in the order of Add
-	for _, seq := range gone {
+	slices.Sort(overwritten) // requeue in the order of Add
+	for _, seq := range overwritten {
 		for _, w := range p.withdraw(seq) {
 			if w.change != nil {
 				p.changes = append(p.changes, w)
 			} else {
-				p.waiting.push(w)
+				p.queued.push(w)
 			}
 		}
 	}
-	return len(gone) > 0
+	return len(overwritten) > 0
 }
 
 // forgetIndexes is called after a snapshot has replaced the log. It is then unknown whether the tracked
@@ -360,17 +360,17 @@ func (p *Proposals) forgetIndexes() {
 
 // finishAll finishes waiters that are about to get a reply. The caller must hold mu, and call deliverReplies
 // after releasing it.
-func (p *Proposals) end(waiters []*Waiter) {
+func (p *Proposals) finishAll(waiters []*Waiter) {
 	for _, w := range waiters {
-		if w.over {
+		if w.finished {
 			w.receiver = nil
 		} else {
-			p.drop(w)
+			p.finish(w)
 		}
 	}
 }
 
-func reply(waiters []*Waiter, result func(i int) Reply) {
+func deliverReplies(waiters []*Waiter, result func(i int) Reply) {
 	for i, w := range waiters {
 		if w.receiver != nil {
 			w.receiver.Receive(result(i))

@@ -14,7 +14,7 @@ func put(body string) state.Command {
 	return state.Command{Kind: state.KindPut, Body: []byte(body)}
 }
 
-func TestProposalsOfAnotherRunWakeNobody(t *testing.T) {
+func TestEntriesOfEarlierRunAreIgnored(t *testing.T) {
 	p := NewProposals(state.Origin{Member: 1, Incarnation: 2})
 	w, err := p.Add(put("a"))
 	if err != nil {
@@ -47,7 +47,7 @@ func TestProposalsBatchInOrder(t *testing.T) {
 		}
 		waiters = append(waiters, w)
 	}
-	p.Forget(waiters[1])
+	p.Abandon(waiters[1])
 	data, seq := p.takeEntry()
 	gotOrigin, gotSeq, cmds, err := state.DecodeCommands(data)
 	if err != nil || gotOrigin != origin || gotSeq != seq {
@@ -86,11 +86,11 @@ func TestProposalsSuperseded(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.takeEntry()
-	p.appended(entryWith(placed, 10))
-	if p.superseded(9) {
+	p.observeAppend(entryWith(placed, 10))
+	if p.requeueSuperseded(9) {
 		t.Fatal("superseded below its index")
 	}
-	if !p.superseded(10) {
+	if !p.requeueSuperseded(10) {
 		t.Fatal("not superseded at its index")
 	}
 	data, _ := p.takeEntry()
@@ -98,9 +98,9 @@ func TestProposalsSuperseded(t *testing.T) {
 	if err != nil || len(cmds) != 1 || string(cmds[0].Body) != "placed" {
 		t.Fatalf("proposed again: %v, %v", cmds, err)
 	}
-	p.appended(entryWith(data, 12))
+	p.observeAppend(entryWith(data, 12))
 	p.forgetIndexes()
-	if p.superseded(100) {
+	if p.requeueSuperseded(100) {
 		t.Fatal("after a snapshot an entry's fate is unknown, so it must not be proposed again")
 	}
 }
@@ -115,9 +115,9 @@ func TestProposalsSupersededInOrder(t *testing.T) {
 			t.Fatal(err)
 		}
 		data, _ := p.takeEntry()
-		p.appended(entryWith(data, uint64(10+i)))
+		p.observeAppend(entryWith(data, uint64(10+i)))
 	}
-	if !p.superseded(100) {
+	if !p.requeueSuperseded(100) {
 		t.Fatal("not superseded")
 	}
 	data, _ := p.takeEntry()
@@ -151,7 +151,7 @@ func TestProposalsLimit(t *testing.T) {
 }
 
 // Entries that were lost on the way to the leader, and abandoned commands, do not leak memory.
-func TestForgottenProposalsLeaveNothing(t *testing.T) {
+func TestAbandonedProposalsDoNotLeak(t *testing.T) {
 	p := NewProposals(state.Origin{Member: 1, Incarnation: 1})
 	var waiters []*Waiter
 	for range 10 {
@@ -163,8 +163,8 @@ func TestForgottenProposalsLeaveNothing(t *testing.T) {
 	}
 	_, seq := p.takeEntry()
 	for i, w := range waiters {
-		p.Forget(w)
-		p.Forget(w)
+		p.Abandon(w)
+		p.Abandon(w)
 		if n, _ := p.Counts(); n != len(waiters)-i-1 {
 			t.Fatalf("%d pending after %d were forgotten", n, i+1)
 		}
@@ -184,9 +184,9 @@ func TestForgottenProposalsLeaveNothing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.Forget(w)
+		p.Abandon(w)
 	}
-	if n := p.waiting.len(); n > 2*minAbandoned+2 {
+	if n := p.queued.len(); n > 2*minAbandoned+2 {
 		t.Fatalf("%d commands wait, 1 of them for somebody", n)
 	}
 	data, seq := p.takeEntry()

@@ -26,16 +26,16 @@ type Reads struct {
 	// confirmed holds the rounds whose read index is known but not yet applied.
 	confirmed []confirmedRound
 	// abandoned holds the abandoned reads until they are removed from waiting, round and confirmed.
-	forgotten map[<-chan error]struct{}
+	abandoned map[<-chan error]struct{}
 	applied   uint64
 	// isSoleVoter is set if this member is the only voter and, as the leader, has committed an entry in its
 	// term, so that no other member can commit entries. committed is at least the commit index that any other
 	// member knows.
-	leadsAlone bool
-	committed  uint64
-	stopped    bool
+	isSoleVoter bool
+	committed   uint64
+	stopped     bool
 	// retries counts the rounds that were retried.
-	slow uint64
+	retries uint64
 }
 
 type confirmedRound struct {
@@ -49,15 +49,15 @@ const readRetryTicks = 5
 
 // maxAbandonedReads limits the abandoned reads that are kept. Nothing else removes them while there is no
 // leader or the disk is stalled.
-const maxForgotten = 1024
+const maxAbandonedReads = 1024
 
 // NewReads returns the Reads for one run of a member.
 func NewReads(origin state.Origin, applied uint64) *Reads {
-	return &Reads{origin: origin, applied: applied, forgotten: map[<-chan error]struct{}{}}
+	return &Reads{origin: origin, applied: applied, abandoned: map[<-chan error]struct{}{}}
 }
 
 // immediateRead is the closed channel of a read that does not have to wait.
-var ready = func() chan error { c := make(chan error); close(c); return c }()
+var immediateRead = func() chan error { c := make(chan error); close(c); return c }()
 
 // Add queues a linearizable read. The channel receives nil once the read may be served from the state
 // machine, or an error if it failed. Unless the channel is ready immediately, the caller must wake the raft
@@ -69,7 +69,7 @@ func (r *Reads) Add() (<-chan error, error) {
 		return nil, ErrStopped
 	}
 	if r.canReadNow() {
-		return ready, nil
+		return immediateRead, nil
 	}
 	c := make(chan error, 1)
 	r.waiting = append(r.waiting, c)
@@ -84,31 +84,31 @@ func (r *Reads) CanReadNow() bool {
 	return !r.stopped && r.canReadNow()
 }
 
-func (r *Reads) canReadNow() bool { return r.leadsAlone && r.committed <= r.applied }
+func (r *Reads) canReadNow() bool { return r.isSoleVoter && r.committed <= r.applied }
 
 // Abandon stops waiting for a read.
-func (r *Reads) Forget(c <-chan error) {
+func (r *Reads) Abandon(c <-chan error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.forgotten[c] = struct{}{}
-	if len(r.forgotten) <= maxForgotten {
+	r.abandoned[c] = struct{}{}
+	if len(r.abandoned) <= maxAbandonedReads {
 		return
 	}
-	over := func(c chan error) bool {
-		_, over := r.forgotten[c]
-		return over
+	isAbandoned := func(c chan error) bool {
+		_, isAbandoned := r.abandoned[c]
+		return isAbandoned
 	}
-	r.waiting, r.round = slices.DeleteFunc(r.waiting, over), slices.DeleteFunc(r.round, over)
+	r.waiting, r.round = slices.DeleteFunc(r.waiting, isAbandoned), slices.DeleteFunc(r.round, isAbandoned)
 	for i := range r.confirmed {
-		r.confirmed[i].waiters = slices.DeleteFunc(r.confirmed[i].waiters, over)
+		r.confirmed[i].waiters = slices.DeleteFunc(r.confirmed[i].waiters, isAbandoned)
 	}
 	r.confirmed = slices.DeleteFunc(r.confirmed, func(c confirmedRound) bool { return len(c.waiters) == 0 })
-	clear(r.forgotten)
+	clear(r.abandoned)
 }
 
 // WaitApplied returns a channel that receives nil once this member has applied index. The entry must be known
 // to be committed, so no ReadIndex round is needed.
-func (r *Reads) AddAt(index uint64) (<-chan error, error) {
+func (r *Reads) WaitApplied(index uint64) (<-chan error, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.stopped {
@@ -124,10 +124,10 @@ func (r *Reads) AddAt(index uint64) (<-chan error, error) {
 }
 
 // Retries returns the number of rounds that were retried after a timeout or a leader change.
-func (r *Reads) Slow() uint64 {
+func (r *Reads) Retries() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.slow
+	return r.retries
 }
 
 // Stop fails every read with ErrStopped.
@@ -148,17 +148,17 @@ func (r *Reads) Stop() {
 
 // start starts a round if reads are queued and no round is in flight. With retry, it also resends the round
 // in flight. It returns the request context for raft's ReadIndex, or nil if there is nothing to send.
-func (r *Reads) start(again bool) []byte {
+func (r *Reads) start(retry bool) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.round) > 0 && !again {
+	if len(r.round) > 0 && !retry {
 		return nil
 	}
 	if len(r.round) == 0 && len(r.waiting) == 0 {
 		return nil
 	}
 	if len(r.round) > 0 {
-		r.slow++ // the response to the first attempt may still arrive, and is equally valid
+		r.retries++ // the response to the first attempt may still arrive, and is equally valid
 	} else {
 		r.round, r.waiting = r.waiting, nil
 		r.roundSeq++
@@ -171,10 +171,10 @@ func (r *Reads) start(again bool) []byte {
 
 // setSoleVoter sets isSoleVoter and the commit index. It must be called before any message reveals that index
 // to other members.
-func (r *Reads) setLeadsAlone(alone bool, committed uint64) {
+func (r *Reads) setSoleVoter(alone bool, committed uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.leadsAlone, r.committed = alone, committed
+	r.isSoleVoter, r.committed = alone, committed
 }
 
 // tick counts a tick, and reports whether the round in flight should be retried.
@@ -215,16 +215,16 @@ func (r *Reads) advance(applied uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.applied = applied
-	kept := r.confirmed[:0]
+	pending := r.confirmed[:0]
 	for _, c := range r.confirmed {
 		if c.index <= applied {
 			release(c.waiters)
 		} else {
-			kept = append(kept, c)
+			pending = append(pending, c)
 		}
 	}
-	clear(r.confirmed[len(kept):])
-	r.confirmed = kept
+	clear(r.confirmed[len(pending):])
+	r.confirmed = pending
 }
 
 func release(waiters []chan error) {

@@ -64,7 +64,7 @@ func TestReadsWaitForTheIndex(t *testing.T) {
 func TestReadsAtAnIndex(t *testing.T) {
 	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
 	at := func(index uint64) <-chan error {
-		c, err := r.AddAt(index)
+		c, err := r.WaitApplied(index)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -91,13 +91,13 @@ func TestReadsAtAnIndex(t *testing.T) {
 
 // A leader that is the only voter serves reads immediately, once it has applied everything that others may
 // know to be committed.
-func TestReadsOfALeaderAlone(t *testing.T) {
+func TestReadsOnSoleVoter(t *testing.T) {
 	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
-	r.setLeadsAlone(true, 5)
+	r.setSoleVoter(true, 5)
 	if !served(add(t, r)) {
 		t.Fatal("a leader alone waits for a round")
 	}
-	r.setLeadsAlone(true, 6)
+	r.setSoleVoter(true, 6)
 	late := add(t, r)
 	if served(late) {
 		t.Fatal("a read was served before what is committed was applied")
@@ -107,13 +107,13 @@ func TestReadsOfALeaderAlone(t *testing.T) {
 	if !served(late) || !served(add(t, r)) {
 		t.Fatal("a read was not served at what is committed")
 	}
-	r.setLeadsAlone(false, 6)
+	r.setSoleVoter(false, 6)
 	if served(add(t, r)) {
 		t.Fatal("a read was served without a round by one that is not alone")
 	}
 }
 
-func TestReadsIgnoreOtherAnswers(t *testing.T) {
+func TestReadsIgnoreStaleResponses(t *testing.T) {
 	before := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
 	add(t, before)
 	old := before.start(false)
@@ -132,7 +132,7 @@ func TestReadsIgnoreOtherAnswers(t *testing.T) {
 }
 
 // If the leader is far away, each round is retried before its response arrives.
-func TestLateAnswerToRepeatedRound(t *testing.T) {
+func TestLateResponseToRetriedRound(t *testing.T) {
 	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
 	first := add(t, r)
 	answer := r.start(false)
@@ -152,15 +152,15 @@ func TestLateAnswerToRepeatedRound(t *testing.T) {
 }
 
 // Reads that were abandoned while there was no leader do not leak memory, and the other reads are served.
-func TestForgottenReadsLeaveNothing(t *testing.T) {
+func TestAbandonedReadsDoNotLeak(t *testing.T) {
 	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
 	first := add(t, r)
 	r.start(false)
 	second := add(t, r)
-	for range 5 * maxForgotten {
-		r.Forget(add(t, r))
+	for range 5 * maxAbandonedReads {
+		r.Abandon(add(t, r))
 	}
-	if n := len(r.waiting) + len(r.round) + len(r.forgotten); n > 2*maxForgotten+2 {
+	if n := len(r.waiting) + len(r.round) + len(r.abandoned); n > 2*maxAbandonedReads+2 {
 		t.Fatalf("%d reads are kept, 2 of them for somebody", n)
 	}
 	r.confirm(r.start(true), 5)
@@ -171,15 +171,15 @@ func TestForgottenReadsLeaveNothing(t *testing.T) {
 }
 
 // Reads that were abandoned while the disk was stalled do not accumulate, and the other reads are served.
-func TestForgottenReadsOfAHangingDisk(t *testing.T) {
+func TestAbandonedReadsDuringDiskStall(t *testing.T) {
 	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
 	kept := add(t, r)
-	for range 5 * maxForgotten {
+	for range 5 * maxAbandonedReads {
 		c := add(t, r)
 		r.confirm(r.start(false), 7)
-		r.Forget(c)
+		r.Abandon(c)
 	}
-	if n := len(r.confirmed); n > maxForgotten+1 {
+	if n := len(r.confirmed); n > maxAbandonedReads+1 {
 		t.Errorf("%d rounds are kept, 1 of them for somebody", n)
 	}
 	r.advance(7)
@@ -194,19 +194,19 @@ func TestSlowReads(t *testing.T) {
 	add(t, r)
 	r.start(false)
 	r.confirm(r.start(true), 5)
-	if n := r.Slow(); n != 1 {
+	if n := r.Retries(); n != 1 {
 		t.Fatalf("%d rounds were slow, want 1", n)
 	}
 	add(t, r)
 	r.confirm(r.start(false), 5)
-	if n := r.Slow(); n != 1 {
+	if n := r.Retries(); n != 1 {
 		t.Errorf("%d rounds were slow, want 1", n)
 	}
 }
 
 // Reads that started under the previous leader are served by the new one as soon as it has committed an
 // entry, without waiting for a retry.
-func TestReadsGoOnWithTheNextLeader(t *testing.T) {
+func TestReadsContinueWithNewLeader(t *testing.T) {
 	g := newGroup(t, 3)
 	g.cut[g.members[0]] = true
 	for _, r := range g.members[1:] {
@@ -214,7 +214,7 @@ func TestReadsGoOnWithTheNextLeader(t *testing.T) {
 	}
 	g.settle()
 	for _, r := range g.members[1:] {
-		end(t, r, 1)
+		exitProcess(t, r, 1)
 	}
 	g.settle()
 	for _, r := range g.members[1:] {

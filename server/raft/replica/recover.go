@@ -12,7 +12,7 @@ import (
 
 // ErrLogInconsistent means that a member's WAL does not match its engine, because entries or votes are
 // missing. The member must not start.
-var ErrLogBroken = errors.New("replica: the WAL does not match the state machine")
+var ErrLogInconsistent = errors.New("replica: the WAL does not match the state machine")
 
 // ErrDataLost means that a member has an empty WAL, although the leader knows that it has acknowledged
 // entries.
@@ -21,21 +21,21 @@ var ErrDataLost = errors.New("replica: this member has started before and its da
 // Recover checks that the WAL and the state machine are consistent. It repairs one case: if the member
 // crashed after installing a snapshot but before resetting its log, Recover resets the log.
 func Recover(log *wal.Log, m *state.Machine) error {
-	group := LogOf(log, m.Group())
+	group := GroupLog(log, m.Group())
 	applied, appliedTerm := m.Applied()
 	if applied == 0 {
 		// Only a member that is waiting for its first snapshot has an empty state machine, and it has no
 		// entries either.
 		if group.LastIndex() > 0 {
-			return fmt.Errorf("%w: no entry is applied, but the log begins at index %d", ErrLogBroken, group.FirstIndex())
+			return fmt.Errorf("%w: no entry is applied, but the log begins at index %d", ErrLogInconsistent, group.FirstIndex())
 		}
 		return nil
 	}
 	if raft.IsEmptyHardState(group.HardState()) {
-		return fmt.Errorf("%w: the applied index is %d, but the log is empty", ErrLogBroken, applied)
+		return fmt.Errorf("%w: the applied index is %d, but the log is empty", ErrLogInconsistent, applied)
 	}
 	if group.FirstIndex() > applied+1 {
-		return fmt.Errorf("%w: the applied index is %d, but the log begins at %d", ErrLogBroken, applied, group.FirstIndex())
+		return fmt.Errorf("%w: the applied index is %d, but the log begins at %d", ErrLogInconsistent, applied, group.FirstIndex())
 	}
 	if applied <= group.LastIndex() {
 		term, err := group.Term(applied)
@@ -55,15 +55,15 @@ func Recover(log *wal.Log, m *state.Machine) error {
 }
 
 // replayBatchBytes limits the entries that Replay and CheckLog hold in memory.
-const replayBytes = 4 << 20
+const replayBatchBytes = 4 << 20
 
 // Replay applies the log's entries up to last, even if they are not known to be committed. It is used to
 // force a new cluster, and to check a data directory.
 func Replay(log *wal.Group, m *state.Machine, last uint64) error {
 	applied, _ := m.Applied()
-	return eachRun(log, applied+1, last, func(entries []state.Entry) error {
+	return forEachBatch(log, applied+1, last, func(entries []state.Entry) error {
 		for i := range entries {
-			entries[i].Unanswered = true
+			entries[i].NoWaiter = true
 		}
 		for len(entries) > 0 {
 			out, err := m.Apply(entries)
@@ -81,10 +81,10 @@ func Replay(log *wal.Group, m *state.Machine, last uint64) error {
 func CheckLog(log *wal.Group) error {
 	first, last := log.FirstIndex(), log.LastIndex()
 	var term uint64
-	err := eachRun(log, first, last, func(entries []state.Entry) error {
+	err := forEachBatch(log, first, last, func(entries []state.Entry) error {
 		for _, e := range entries {
 			if e.Term < term {
-				return fmt.Errorf("%w: entry %d has term %d, but the previous entry has term %d", ErrLogBroken, e.Index, e.Term, term)
+				return fmt.Errorf("%w: entry %d has term %d, but the previous entry has term %d", ErrLogInconsistent, e.Index, e.Term, term)
 			}
 			term = e.Term
 		}
@@ -95,22 +95,22 @@ func CheckLog(log *wal.Group) error {
 	}
 	hard := log.HardState()
 	if hard.GetCommit() > last || hard.GetTerm() < term {
-		return fmt.Errorf("%w: the hard state has commit index %d and term %d, but the log ends at index %d of term %d", ErrLogBroken, hard.GetCommit(), hard.GetTerm(), last, term)
+		return fmt.Errorf("%w: the hard state has commit index %d and term %d, but the log ends at index %d of term %d", ErrLogInconsistent, hard.GetCommit(), hard.GetTerm(), last, term)
 	}
 	return nil
 }
 
 // forEachBatch decodes the entries from first to last, and passes them to fn in batches of limited size.
-func eachRun(group *wal.Group, first, last uint64, fn func([]state.Entry) error) error {
+func forEachBatch(group *wal.Group, first, last uint64, fn func([]state.Entry) error) error {
 	for first <= last {
-		stored, err := group.Entries(first, last+1, replayBytes)
+		stored, err := group.Entries(first, last+1, replayBatchBytes)
 		if err != nil {
 			return fmt.Errorf("read the WAL from index %d: %w", first, err)
 		}
 		entries := make([]state.Entry, len(stored))
 		for i, e := range stored {
 			if entries[i], _, err = decodeEntry(e); err != nil {
-				return fmt.Errorf("%w: decode entry %d: %w", ErrLogBroken, e.GetIndex(), err)
+				return fmt.Errorf("%w: decode entry %d: %w", ErrLogInconsistent, e.GetIndex(), err)
 			}
 		}
 		if err := fn(entries); err != nil {

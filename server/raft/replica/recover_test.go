@@ -48,13 +48,13 @@ func TestRecoverRefusesALogWithoutState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := Recover(log, m); !errors.Is(err, ErrLogBroken) {
-		t.Errorf("got %v, want %v", err, ErrLogBroken)
+	if err := Recover(log, m); !errors.Is(err, ErrLogInconsistent) {
+		t.Errorf("got %v, want %v", err, ErrLogInconsistent)
 	}
 }
 
 // If Raft cannot read an entry, the member reports the file and offset, however Raft itself reacts.
-func TestDamageOfAReadEntryIsTold(t *testing.T) {
+func TestCorruptEntryIsReported(t *testing.T) {
 	f := memdisk.New(1)
 	log := appendOne(t, f, "the data of entry 1")
 	names, err := f.List("log")
@@ -71,7 +71,7 @@ func TestDamageOfAReadEntryIsTold(t *testing.T) {
 	if err := errors.Join(read(), r.Err()); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.Rot(name, 8*int64(bytes.Index(content, []byte("data of")))); err != nil {
+	if err := f.InjectBitRot(name, 8*int64(bytes.Index(content, []byte("data of")))); err != nil {
 		t.Fatal(err)
 	}
 	if err := read(); !errors.Is(err, wal.ErrCorrupt) {
@@ -114,7 +114,7 @@ func TestCheckLog(t *testing.T) {
 		switch err := CheckLog(log.Group(logGroup)); {
 		case c.want == "" && err != nil:
 			t.Errorf("%s: %v", name, err)
-		case c.want != "" && (!errors.Is(err, ErrLogBroken) || !strings.Contains(err.Error(), c.want)):
+		case c.want != "" && (!errors.Is(err, ErrLogInconsistent) || !strings.Contains(err.Error(), c.want)):
 			t.Errorf("%s: got %v, want %q", name, err, c.want)
 		}
 	}

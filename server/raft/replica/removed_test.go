@@ -73,7 +73,7 @@ func newReplicaAndLog(t *testing.T, change func(*Config), voters ...uint64) (*Re
 }
 
 // drainReady handles all pending work, and returns the appends.
-func works(r *Replica) (appends []*Append) {
+func drainReady(r *Replica) (appends []*Append) {
 	for {
 		w, ok := r.Ready()
 		if !ok {
@@ -91,7 +91,7 @@ func TestAppendDoneAfterRemoval(t *testing.T) {
 	if err := r.Campaign(); err != nil {
 		t.Fatal(err)
 	}
-	for _, a := range works(r) {
+	for _, a := range drainReady(r) {
 		if _, err := r.AppendDone(a); err != nil {
 			t.Fatal(err)
 		}
@@ -100,7 +100,7 @@ func TestAppendDoneAfterRemoval(t *testing.T) {
 	if err := r.Step(&raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), From: &two, To: &one, Term: &term}); err != nil {
 		t.Fatal(err)
 	}
-	appends := works(r)
+	appends := drainReady(r)
 	if !r.Status().IsLeader() || len(appends) == 0 {
 		t.Fatalf("leads: %v, with %d appends under way", r.Status().IsLeader(), len(appends))
 	}

@@ -25,7 +25,7 @@ const (
 	maxInflightMessages = 256
 	maxInflightBytes    = 64 << 20
 	// The leader accepts as many uncommitted bytes as typicalVoters members may have pending.
-	usualVoters = 3
+	typicalVoters = 3
 )
 
 // Config configures a replica.
@@ -56,34 +56,34 @@ type Replica struct {
 	logger  *slog.Logger
 
 	// pendingAppends counts the Appends that were returned by Ready and are not durable yet.
-	appends int
+	pendingAppends int
 	// pendingConfChanges counts the outstanding Applies that contain a membership change.
-	changing int
+	pendingConfChanges int
 	// mayPropose is set on a leader when an append with entries completes while another is pending. It is
 	// cleared when the leader proposes commands.
 	mayPropose bool
-	hang       hang
-	applyHang  applyHang
+	diskStall  diskStallDetector
+	applyStall applyStallDetector
 	// committedTerm is the highest term of any committed entry seen so far.
 	committedTerm uint64
 	// appliedTerm is the term of the last applied entry, and lastChangeIndex is the index of the last
 	// membership change in the log.
-	appliedTerm, lastChange uint64
+	appliedTerm, lastChangeIndex uint64
 	// proposedChangeSeq is the sequence number of a membership change that should appear in the next append,
 	// or 0.
-	newChange uint64
+	proposedChangeSeq uint64
 	// leader is the current leader's ID, or 0 if none is known. lastLeader is its predecessor.
 	leader        uint64
-	lastLeader    pastLeader
+	lastLeader    formerLeader
 	leaderChanges uint64
 	isLeader      bool
 	// isSoleVoter is set if this member is the leader and the only voter.
-	leadsAlone bool
-	clusterID  uint64
+	isSoleVoter bool
+	clusterID   uint64
 	// term and vote are taken from the last append that had a hard state.
 	term, vote uint64
 	// retries holds the proposals that Raft dropped or the transport could not send.
-	returned      returned
+	retries       retryQueue
 	earlyElection earlyElection
 	status        atomic.Pointer[Status]
 }
@@ -98,7 +98,7 @@ func New(c Config) (*Replica, error) {
 	}
 	term, vote, commit := hard.GetTerm(), hard.GetVote(), max(hard.GetCommit(), applied)
 	if commit > c.Log.LastIndex() {
-		return nil, fmt.Errorf("%w: index %d was committed, but the log ends at %d", ErrLogBroken, commit, c.Log.LastIndex())
+		return nil, fmt.Errorf("%w: index %d was committed, but the log ends at %d", ErrLogInconsistent, commit, c.Log.LastIndex())
 	}
 	st := &storage{
 		log:         c.Log,
@@ -116,7 +116,7 @@ func New(c Config) (*Replica, error) {
 		AsyncStorageWrites:        true,
 		MaxSizePerMsg:             maxMessageBytes,
 		MaxCommittedSizePerReady:  maxApplyBytes,
-		MaxUncommittedEntriesSize: uint64(min(maxUncommittedBytes, usualVoters*pending)),
+		MaxUncommittedEntriesSize: uint64(min(maxUncommittedBytes, typicalVoters*pending)),
 		MaxInflightMsgs:           maxInflightMessages,
 		MaxInflightBytes:          uint64(max(maxMessageBytes, min(maxInflightBytes, pending))),
 		CheckQuorum:               true,
@@ -135,9 +135,9 @@ func New(c Config) (*Replica, error) {
 		Reads:     NewReads(origin, applied),
 		id:        c.ID, group: c.Log.ID(), node: node, storage: st, logger: c.Logger,
 		clusterID:     c.ClusterID,
-		hang:          hang{electionTicks: c.ElectionTicks},
-		applyHang:     applyHang{electionTicks: c.ElectionTicks, others: map[uint64]uint64{}},
-		returned:      returned{electionTicks: c.ElectionTicks},
+		diskStall:     diskStallDetector{electionTicks: c.ElectionTicks},
+		applyStall:    applyStallDetector{electionTicks: c.ElectionTicks, peerApplied: map[uint64]uint64{}},
+		retries:       retryQueue{electionTicks: c.ElectionTicks},
 		earlyElection: earlyElection{preVote: c.PreVote, maxTicks: 3 * c.ElectionTicks},
 	}
 	r.publishStatus()
@@ -151,9 +151,9 @@ func (r *Replica) Tick() {
 	if r.leader != 0 {
 		r.Proposals.tick()
 	}
-	r.hang.tick(r)
-	r.applyHang.tick(r)
-	r.returned.tick(r.Proposals)
+	r.diskStall.tick(r)
+	r.applyStall.tick(r)
+	r.retries.tick(r.Proposals)
 	if r.Reads.tick() {
 		r.readIndex(true)
 	}
@@ -161,14 +161,14 @@ func (r *Replica) Tick() {
 
 // Step passes a message from a peer to Raft.
 func (r *Replica) Step(m *raftpb.Message) error {
-	if m.GetType() == raftpb.MsgReadIndex && r.readsTooEarly() {
+	if m.GetType() == raftpb.MsgReadIndex && r.isReadIndexUnsafe() {
 		return nil // the sender will retry
 	}
-	if m.GetType() == raftpb.MsgTimeoutNow && r.hang.is() {
+	if m.GetType() == raftpb.MsgTimeoutNow && r.diskStall.isStalled() {
 		return nil // this member could not even persist its own vote
 	}
 	if m.GetType() == raftpb.MsgHeartbeatResp && r.isLeader {
-		r.applyHang.others[m.GetFrom()] = m.GetIndex()
+		r.applyStall.peerApplied[m.GetFrom()] = m.GetIndex()
 	}
 	if m.GetType() == raftpb.MsgPreVote {
 		if err := r.forgetLeader(m); err != nil {
@@ -178,15 +178,15 @@ func (r *Replica) Step(m *raftpb.Message) error {
 	if !r.earlyElection.admits(r, m) {
 		return nil
 	}
-	if r.storage.lacks(m) {
+	if r.storage.detectLostEntries(m) {
 		return r.Err()
 	}
-	if m.GetType() == raftpb.MsgSnap && r.changing > 0 {
+	if m.GetType() == raftpb.MsgSnap && r.pendingConfChanges > 0 {
 		return nil // Raft would apply the old changes to the snapshot's membership; the leader will resend
 	}
 	err := r.node.Step(r.favorOnlyVoter(m))
 	if errors.Is(err, raft.ErrProposalDropped) && m.GetType() == raftpb.MsgProp {
-		r.returned.refused(r.Proposals, m.GetEntries())
+		r.retries.addDropped(r.Proposals, m.GetEntries())
 		return nil
 	}
 	if errors.Is(err, raft.ErrStepPeerNotFound) {
@@ -230,21 +230,21 @@ func (r *Replica) Campaign() error { return r.node.Campaign() }
 // Ready proposes the queued commands and returns Raft's next work, or false if there is none.
 func (r *Replica) Ready() (Work, bool) {
 	firstSeq := r.Proposals.nextSeq
-	r.proposeWaiting()
+	r.proposeQueued()
 	if !r.node.HasReady() {
 		return Work{}, false
 	}
 	rd := r.node.Ready()
 	if rd.SoftState != nil {
-		r.softState(*rd.SoftState, firstSeq)
+		r.updateSoftState(*rd.SoftState, firstSeq)
 	}
 	var w Work
 	var votes []*raftpb.Message
 	for _, m := range rd.Messages {
-		if m.GetType() == raftpb.MsgPreVote && r.hang.is() {
+		if m.GetType() == raftpb.MsgPreVote && r.diskStall.isStalled() {
 			continue // a member that cannot write should not be elected
 		}
-		r.earlyElection.sends(r, m)
+		r.earlyElection.observeOutgoing(r, m)
 		switch {
 		case m.GetTo() == raft.LocalAppendThread:
 			w.Append = r.appendWork(m)
@@ -253,7 +253,7 @@ func (r *Replica) Ready() (Work, bool) {
 		case m.GetType() == raftpb.MsgVote:
 			votes = append(votes, m)
 		case m.GetType() == raftpb.MsgHeartbeatResp:
-			r.tellApplied(m)
+			r.attachAppliedIndex(m)
 			w.Messages = append(w.Messages, m)
 		default:
 			w.Messages = append(w.Messages, m)
@@ -272,18 +272,18 @@ func (r *Replica) Ready() (Work, bool) {
 // ensureAppend adds an append of the current hard state to w, unless w already has an append.
 func (r *Replica) ensureAppend(w *Work) {
 	if w.Append == nil {
-		w.Append = &Append{newVote: true, Write: wal.Write{Group: r.group, HardState: proto.CloneOf(r.node.BasicStatus().HardState)}}
-		r.appends++
+		w.Append = &Append{voteChanged: true, Write: wal.Write{Group: r.group, HardState: proto.CloneOf(r.node.BasicStatus().HardState)}}
+		r.pendingAppends++
 	}
 }
 
 // proposeQueued proposes the queued commands and membership changes, and starts a ReadIndex round.
-func (r *Replica) proposeWaiting() {
+func (r *Replica) proposeQueued() {
 	if r.leader == 0 {
 		return // they stay queued until there is a leader or they time out
 	}
-	r.returned.propose(r)
-	if !r.returned.paused() {
+	r.retries.propose(r)
+	if !r.retries.paused() {
 		r.proposeCommands()
 		r.proposeChanges()
 	}
@@ -294,36 +294,36 @@ func (r *Replica) proposeCommands() {
 	// On the leader, commands stay queued while an append is pending, and then share the next entry. This is
 	// group commit without a timer. Entries from other members may keep appends pending indefinitely, so the
 	// commands wait only until one append completes (mayPropose).
-	for (r.appends == 0 || r.mayPropose || !r.isLeader) && !r.returned.probed {
+	for (r.pendingAppends == 0 || r.mayPropose || !r.isLeader) && !r.retries.probed {
 		data, seq := r.Proposals.takeEntry()
 		if data == nil {
 			break
 		}
 		if r.node.Propose(data) != nil {
-			r.Proposals.takeBack(seq)
+			r.Proposals.requeue(seq)
 			break
 		}
 		if r.isLeader {
 			r.mayPropose = false
 			break // commands for the next entry accumulate while this one is synced
 		}
-		r.returned.probed = r.returned.blocked
+		r.retries.probed = r.retries.blocked
 	}
 }
 
 // readIndex starts a ReadIndex round if reads are queued. With retry, it also resends the round in flight.
-func (r *Replica) readIndex(again bool) {
-	if r.leader == 0 || r.readsTooEarly() {
+func (r *Replica) readIndex(retry bool) {
+	if r.leader == 0 || r.isReadIndexUnsafe() {
 		return
 	}
-	if context := r.Reads.start(again); context != nil {
+	if context := r.Reads.start(retry); context != nil {
 		r.node.ReadIndex(context)
 	}
 }
 
 // awaitsFirstCommit reports whether this member is the leader but has not yet committed an entry in its term.
 // Until it has, its commit index may not cover all acknowledged writes.
-func (r *Replica) leadsUnproven() bool {
+func (r *Replica) awaitsFirstCommit() bool {
 	s := r.node.BasicStatus()
 	return s.RaftState == raft.StateLeader && r.committedTerm != s.GetTerm()
 }
@@ -331,8 +331,8 @@ func (r *Replica) leadsUnproven() bool {
 // isReadIndexUnsafe reports whether Raft would serve a ReadIndex from a commit index that may be older than
 // acknowledged writes. A leader that is the only voter does so after a restart, before the first commit of
 // its term. With more voters, Raft itself delays reads until that commit.
-func (r *Replica) readsTooEarly() bool {
-	if !r.leadsUnproven() {
+func (r *Replica) isReadIndexUnsafe() bool {
+	if !r.awaitsFirstCommit() {
 		return false
 	}
 	voters := 0
@@ -345,7 +345,7 @@ func (r *Replica) readsTooEarly() bool {
 }
 
 // logLeaderChange logs a leader change with the same wording as etcd, which operators search for.
-func (r *Replica) logLeader(to uint64) {
+func (r *Replica) logLeaderChange(to uint64) {
 	change, who := "changed leader from "+idString(r.leader)+" to", to
 	switch {
 	case r.leader == 0:
@@ -359,23 +359,23 @@ func (r *Replica) logLeader(to uint64) {
 
 // updateSoftState records Raft's role and leader. The entries from firstSeq on were proposed in this step,
 // and so went to the new leader.
-func (r *Replica) softState(s raft.SoftState, firstSeq uint64) {
-	leads := s.RaftState == raft.StateLeader
-	if leads && !r.isLeader {
-		r.lastChange = 0 // it was either overwritten, or is applied with the first entry of this term
+func (r *Replica) updateSoftState(s raft.SoftState, firstSeq uint64) {
+	isLeader := s.RaftState == raft.StateLeader
+	if isLeader && !r.isLeader {
+		r.lastChangeIndex = 0 // it was either overwritten, or is applied with the first entry of this term
 	}
-	r.isLeader = leads
+	r.isLeader = isLeader
 	if s.Lead == r.leader {
 		return
 	}
-	r.logLeader(s.Lead)
+	r.logLeaderChange(s.Lead)
 	if r.leader != 0 {
-		r.lastLeader = pastLeader{id: r.leader, endSeq: firstSeq}
+		r.lastLeader = formerLeader{id: r.leader, endSeq: firstSeq}
 	}
 	r.leader = s.Lead
 	r.leaderChanges++
-	r.returned.blocked, r.returned.probed = false, false
-	r.earlyElection.early = nil // that request was to replace the previous leader
+	r.retries.blocked, r.retries.probed = false, false
+	r.earlyElection.pendingPreVote = nil // that request was to replace the previous leader
 	r.readIndex(true)
 }
 
@@ -384,7 +384,7 @@ func (r *Replica) appendWork(m *raftpb.Message) *Append {
 	a.Write = wal.Write{Group: r.group, Entries: m.GetEntries()}
 	if m.Term != nil {
 		a.Write.HardState = &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
-		a.newVote = m.GetTerm() != r.term || m.GetVote() != r.vote
+		a.voteChanged = m.GetTerm() != r.term || m.GetVote() != r.vote
 		r.term, r.vote = m.GetTerm(), m.GetVote()
 	}
 	if raft.IsEmptySnap(a.Snapshot) {
@@ -394,11 +394,11 @@ func (r *Replica) appendWork(m *raftpb.Message) *Append {
 		a.Write.Reset = &wal.Position{Index: md.GetIndex(), Term: md.GetTerm()}
 	}
 	for _, m := range a.responses {
-		r.earlyElection.sends(r, m)
+		r.earlyElection.observeOutgoing(r, m)
 	}
-	r.Proposals.appended(a.Write.Entries...)
-	r.noteChanges(a.Write.Entries)
-	r.appends++
+	r.Proposals.observeAppend(a.Write.Entries...)
+	r.trackConfChanges(a.Write.Entries)
+	r.pendingAppends++
 	return a
 }
 
@@ -411,9 +411,9 @@ func (r *Replica) applyWork(m *raftpb.Message) *Apply {
 // AppendDone notifies Raft that an Append is durable, and returns the messages to peers that were waiting for
 // it.
 func (r *Replica) AppendDone(a *Append) ([]*raftpb.Message, error) {
-	r.appends--
-	r.mayPropose = r.appends > 0 && (r.mayPropose || len(a.Write.Entries) > 0)
-	r.hang.ticks = 0
+	r.pendingAppends--
+	r.mayPropose = r.pendingAppends > 0 && (r.mayPropose || len(a.Write.Entries) > 0)
+	r.diskStall.ticks = 0
 	var out []*raftpb.Message
 	for _, m := range a.responses {
 		if m.GetTo() != r.id {
@@ -432,7 +432,7 @@ func (r *Replica) AppendDone(a *Append) ([]*raftpb.Message, error) {
 // Raft's configuration.
 func (r *Replica) ApplyDone(a *Apply, done Applied) error {
 	if a.after != nil {
-		r.changing--
+		r.pendingConfChanges--
 	}
 	for _, c := range done.Changes {
 		cs := r.node.ApplyConfChange(confChange(c, nil))
@@ -449,7 +449,7 @@ func (r *Replica) ApplyDone(a *Apply, done Applied) error {
 // Err returns an error once the WAL could not be read or has lost entries, after which the member must stop.
 // The raft goroutine calls Err after every step, and after a panic, because Raft panics when it cannot read
 // an entry that it needs.
-func (r *Replica) Err() error { return r.storage.failed }
+func (r *Replica) Err() error { return r.storage.err }
 
 // Status returns the most recently published status. It may be called from any goroutine.
 func (r *Replica) Status() Status { return *r.status.Load() }
@@ -486,10 +486,10 @@ func (r *Replica) publishStatus() {
 	for _, match := range s.Progress {
 		applied = min(applied, match)
 	}
-	r.storage.log.Uncache(applied)
+	r.storage.log.EvictCache(applied)
 	// Use the voters in Raft's configuration, because they determine what is committed.
-	r.leadsAlone = voters == 1
-	r.Reads.setLeadsAlone(r.leadsAlone && s.IsLeader() && !r.leadsUnproven() && bs.RaftState == raft.StateLeader, bs.GetCommit())
+	r.isSoleVoter = voters == 1
+	r.Reads.setSoleVoter(r.isSoleVoter && s.IsLeader() && !r.awaitsFirstCommit() && bs.RaftState == raft.StateLeader, bs.GetCommit())
 }
 
 func idString(id uint64) string { return fmt.Sprintf("%x", id) }

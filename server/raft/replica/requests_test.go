@@ -16,12 +16,12 @@ import (
 
 // requestGenerator generates commands and reads that often conflict: a few thousand keys under common
 // prefixes, a few leases, users and roles, and revisions that exist.
-type requests struct {
+type requestGenerator struct {
 	rng   *rand.Rand
 	group state.GroupID
 	// The embedded facts describe the keyspace for the next requests, and all describes every keyspace.
-	seen
-	all []seen
+	keyspaceFacts
+	all []keyspaceFacts
 	// filled is the highest revision that was imported into a keyspace.
 	filled int64
 	// home is the applied index of the first group, and placed is the number of keyspaces that it has
@@ -32,9 +32,9 @@ type requests struct {
 	deletedAt map[state.KeyspaceID]uint64
 }
 
-func (g *requests) oneIn(n int) bool { return g.rng.IntN(n) == 0 }
+func (g *requestGenerator) oneIn(n int) bool { return g.rng.IntN(n) == 0 }
 
-func (g *requests) key() []byte {
+func (g *requestGenerator) key() []byte {
 	switch g.rng.IntN(20) {
 	case 0:
 		return []byte{byte(g.rng.IntN(256))}
@@ -47,7 +47,7 @@ func (g *requests) key() []byte {
 }
 
 // span returns a single key, a prefix, or an open-ended range.
-func (g *requests) span() (key, end []byte) {
+func (g *requestGenerator) span() (key, end []byte) {
 	key = g.key()
 	switch g.rng.IntN(12) {
 	case 0:
@@ -65,7 +65,7 @@ func (g *requests) span() (key, end []byte) {
 	return key, nil
 }
 
-func (g *requests) value() []byte {
+func (g *requestGenerator) value() []byte {
 	n := g.rng.IntN(60)
 	switch g.rng.IntN(300) {
 	case 0:
@@ -80,10 +80,10 @@ func (g *requests) value() []byte {
 	return v
 }
 
-func (g *requests) lease() int64 { return int64(g.rng.IntN(12)) - 2 }
+func (g *requestGenerator) lease() int64 { return int64(g.rng.IntN(12)) - 2 }
 
 // revision returns a revision that is usually readable.
-func (g *requests) revision() int64 {
+func (g *requestGenerator) revision() int64 {
 	if g.oneIn(10) {
 		return g.compacted - 5 + g.rng.Int64N(max(g.rev-g.compacted, 0)+20)
 	}
@@ -91,7 +91,7 @@ func (g *requests) revision() int64 {
 	return low + g.rng.Int64N(max(g.rev-low, 0)+1)
 }
 
-func (g *requests) entry(index uint64) state.Entry {
+func (g *requestGenerator) entry(index uint64) state.Entry {
 	e := state.Entry{Index: index, Term: 1 + index/5000}
 	if g.oneIn(400) {
 		id := uint64(1+g.rng.IntN(6)) * 10
@@ -104,21 +104,21 @@ func (g *requests) entry(index uint64) state.Entry {
 	for range g.rng.IntN(8) {
 		var c state.Command
 		if g.oneIn(40) {
-			g.seen = g.all[0]
+			g.keyspaceFacts = g.all[0]
 			c = g.keyspaceCommand()
 		} else {
 			g.choose()
 			c = g.command(e.Term)
 		}
-		c.Keyspace, c.By = g.id, g.identity()
+		c.Keyspace, c.Caller = g.id, g.identity()
 		e.Commands = append(e.Commands, c)
 	}
-	g.seen = g.all[0]
+	g.keyspaceFacts = g.all[0]
 	return e
 }
 
 // identity usually returns root, and sometimes an outdated identity.
-func (g *requests) identity() auth.Identity {
+func (g *requestGenerator) identity() auth.Identity {
 	if !g.authEnabled && !g.oneIn(50) {
 		return auth.Identity{}
 	}
@@ -132,10 +132,12 @@ func (g *requests) identity() auth.Identity {
 	return id
 }
 
-func (g *requests) user() string { return []string{"root", "u1", "u2", "u3", ""}[g.rng.IntN(5)] }
-func (g *requests) role() string { return []string{"root", "r1", "r2", "r3"}[g.rng.IntN(4)] }
+func (g *requestGenerator) user() string {
+	return []string{"root", "u1", "u2", "u3", ""}[g.rng.IntN(5)]
+}
+func (g *requestGenerator) role() string { return []string{"root", "r1", "r2", "r3"}[g.rng.IntN(4)] }
 
-func (g *requests) command(term uint64) state.Command {
+func (g *requestGenerator) command(term uint64) state.Command {
 	switch n := g.rng.IntN(1000); {
 	case n < 520:
 		return encode(state.KindPut, g.put())
@@ -167,7 +169,7 @@ func (g *requests) command(term uint64) state.Command {
 	return g.authCommand()
 }
 
-func (g *requests) authCommand() state.Command {
+func (g *requestGenerator) authCommand() state.Command {
 	perm := &authpb.Permission{PermType: authpb.Permission_Type(g.rng.IntN(3))}
 	perm.Key, perm.RangeEnd = g.span()
 	switch g.rng.IntN(14) {
@@ -205,7 +207,7 @@ func encode(k state.Kind, m proto.Message) state.Command {
 	return state.Command{Kind: k, Body: body}
 }
 
-func (g *requests) put() *pb.PutRequest {
+func (g *requestGenerator) put() *pb.PutRequest {
 	r := &pb.PutRequest{Key: g.key(), Value: g.value(), PrevKv: g.oneIn(4)}
 	if g.oneIn(15) {
 		r.Value, r.IgnoreValue = nil, true
@@ -219,7 +221,7 @@ func (g *requests) put() *pb.PutRequest {
 	return r
 }
 
-func (g *requests) delete() *pb.DeleteRangeRequest {
+func (g *requestGenerator) delete() *pb.DeleteRangeRequest {
 	r := &pb.DeleteRangeRequest{PrevKv: g.oneIn(3)}
 	if r.Key, r.RangeEnd = g.span(); string(r.RangeEnd) == "\x00" && !g.oneIn(50) {
 		r.RangeEnd = nil // delete whole ranges only occasionally
@@ -227,7 +229,7 @@ func (g *requests) delete() *pb.DeleteRangeRequest {
 	return r
 }
 
-func (g *requests) rangeRequest() *pb.RangeRequest {
+func (g *requestGenerator) rangeRequest() *pb.RangeRequest {
 	r := &pb.RangeRequest{KeysOnly: g.oneIn(6), CountOnly: g.oneIn(10)}
 	r.Key, r.RangeEnd = g.span()
 	if g.oneIn(2) {
@@ -246,7 +248,7 @@ func (g *requests) rangeRequest() *pb.RangeRequest {
 	return r
 }
 
-func (g *requests) txn(depth int, readOnly bool) *pb.TxnRequest {
+func (g *requestGenerator) txn(depth int, readOnly bool) *pb.TxnRequest {
 	t := &pb.TxnRequest{}
 	for range g.rng.IntN(3) {
 		c := &pb.Compare{Result: pb.Compare_CompareResult(g.rng.IntN(4))}
@@ -273,7 +275,7 @@ func (g *requests) txn(depth int, readOnly bool) *pb.TxnRequest {
 	return t
 }
 
-func (g *requests) op(depth int, readOnly bool) *pb.RequestOp {
+func (g *requestGenerator) op(depth int, readOnly bool) *pb.RequestOp {
 	switch n := g.rng.IntN(10); {
 	case n == 0 && depth > 0:
 		return &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: g.txn(depth-1, readOnly)}}

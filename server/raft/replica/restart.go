@@ -11,11 +11,11 @@ import (
 const (
 	// maxShutdownFlushBytes limits how much PrepareRestart writes, because a graceful shutdown has only a few
 	// seconds.
-	maxStopBytes = 1 << 30
+	maxShutdownFlushBytes = 1 << 30
 	// PrepareRestart keeps an existing checkpoint if startup would then replay at most minReplayBytes of the
 	// log, or at most 1/replayCostDivisor of what a flush would write.
-	minReplayBytes = 1 << 20
-	replayShare    = 8
+	minReplayBytes    = 1 << 20
+	replayCostDivisor = 8
 )
 
 // Log is the subset of wal.Log that GroupLog and PrepareRestart use.
@@ -26,7 +26,7 @@ type Log interface {
 
 // GroupLog returns a group's part of the WAL. It is the only place that converts a state.GroupID to a
 // wal.GroupID.
-func LogOf(log Log, id state.GroupID) *wal.Group { return log.Group(wal.GroupID(id)) }
+func GroupLog(log Log, id state.GroupID) *wal.Group { return log.Group(wal.GroupID(id)) }
 
 // PrepareRestart speeds up a member's next startup: it flushes the engine, truncates the Raft log, and writes
 // an index checkpoint. If there is no space for the checkpoint, it does the rest and returns
@@ -39,38 +39,38 @@ func LogOf(log Log, id state.GroupID) *wal.Group { return log.Group(wal.GroupID(
 //
 // A crash at any point is safe, because the log is truncated and the checkpoint is written only after the
 // flush.
-func PrepareRestart(log Log, engines *Engines, m *state.Machine, flushed uint64, compactTo func(durable uint64) uint64) error {
-	group := LogOf(log, m.Group())
-	durable, isWorth := flushed, isWorthPreparing(group, m, flushed)
-	var noImage error
-	if isWorth {
-		if noImage = engines.MakeRoom(); noImage != nil && !errors.Is(noImage, ErrNoImageRoom) {
-			return noImage
+func PrepareRestart(log Log, engines *Engines, m *state.Machine, flushed uint64, truncationIndex func(durable uint64) uint64) error {
+	group := GroupLog(log, m.Group())
+	durable, worthFlushing := flushed, isWorthFlushing(group, m, flushed)
+	var checkpointErr error
+	if worthFlushing {
+		if checkpointErr = engines.RemoveCheckpointIfFull(); checkpointErr != nil && !errors.Is(checkpointErr, ErrNoCheckpointSpace) {
+			return checkpointErr
 		}
 		var err error
 		if durable, err = m.Flush(); err != nil {
 			return err
 		}
 	}
-	if index := min(compactTo(durable), group.LastIndex()); index >= group.FirstIndex() {
+	if index := min(truncationIndex(durable), group.LastIndex()); index >= group.FirstIndex() {
 		if err := log.Compact(group.ID(), index); err != nil {
 			return fmt.Errorf("truncate the Raft log: %w", err)
 		}
 	}
-	if !isWorth || !m.Settled() || noImage != nil {
-		return noImage
+	if !worthFlushing || !m.BackgroundWorkDone() || checkpointErr != nil {
+		return checkpointErr
 	}
-	return engines.WriteImage(m.WriteImage)
+	return engines.WriteCheckpoint(m.WriteCheckpoint)
 }
 
-func isWorthPreparing(log *wal.Group, m *state.Machine, flushed uint64) bool {
+func isWorthFlushing(log *wal.Group, m *state.Machine, flushed uint64) bool {
 	applied, _ := m.Applied()
 	cost, unflushed := m.FlushCostBytes(), log.BytesSince(flushed)
 	switch {
-	case applied == 0, applied == m.Imaged(), cost > maxStopBytes:
+	case applied == 0, applied == m.CheckpointIndex(), cost > maxShutdownFlushBytes:
 		return false
-	case flushed == m.Imaged():
-		return unflushed > max(minReplayBytes, cost/replayShare)
+	case flushed == m.CheckpointIndex():
+		return unflushed > max(minReplayBytes, cost/replayCostDivisor)
 	}
 	return true
 }

@@ -20,7 +20,7 @@ import (
 )
 
 // restartableMember is the storage of a member that is stopped and restarted.
-type stoppedMember struct {
+type restartableMember struct {
 	t       *testing.T
 	disk    *memdisk.FS
 	log     *wal.Log
@@ -35,7 +35,7 @@ type stoppedMember struct {
 
 var errNotAsked = errors.New("there was no image")
 
-func (r *stoppedMember) open() {
+func (r *restartableMember) open() {
 	r.t.Helper()
 	check := func(err error) {
 		r.t.Helper()
@@ -49,7 +49,7 @@ func (r *stoppedMember) open() {
 	r.engines, r.engine, err = OpenEngines(r.disk, "engine", memory.Opener{FS: r.disk})
 	check(errors.Join(err, r.disk.SyncDir("."))) // as node does with its marker
 	r.image = errNotAsked
-	r.machine, err = r.engines.OpenState(state.Options{Engine: r.engine, Group: testGroup, OnImage: func(err error) { r.image = err }})
+	r.machine, err = r.engines.OpenState(state.Options{Engine: r.engine, Group: testGroup, OnCheckpoint: func(err error) { r.image = err }})
 	check(err)
 	if index, _ := r.machine.Applied(); index == 0 {
 		one := uint64(1)
@@ -64,7 +64,7 @@ func (r *stoppedMember) open() {
 }
 
 // put appends and applies entries of one put each.
-func (r *stoppedMember) put(keys ...string) {
+func (r *restartableMember) put(keys ...string) {
 	r.t.Helper()
 	for _, key := range keys {
 		one, index := uint64(1), r.log.Group(logGroup).LastIndex()+1
@@ -86,16 +86,16 @@ func (r *stoppedMember) put(keys ...string) {
 	}
 }
 
-func (r *stoppedMember) prepareRestart() error {
+func (r *restartableMember) prepareRestart() error {
 	return PrepareRestart(r.log, r.engines, r.machine, r.flushed, func(durable uint64) uint64 { return durable })
 }
 
-func (r *stoppedMember) close() error { return errors.Join(r.machine.Close(), r.log.Close()) }
+func (r *restartableMember) close() error { return errors.Join(r.machine.Close(), r.log.Close()) }
 
 // After a graceful shutdown, a member starts from its index checkpoint with an empty log. The checkpoint is
 // also used if rows were added to the engine since.
 func TestPrepareRestart(t *testing.T) {
-	r := &stoppedMember{t: t, disk: memdisk.New(1)}
+	r := &restartableMember{t: t, disk: memdisk.New(1)}
 	r.open()
 	r.put("a", "b", "a")
 	if err := errors.Join(r.prepareRestart(), r.close()); err != nil {
@@ -103,9 +103,9 @@ func TestPrepareRestart(t *testing.T) {
 	}
 	for range 2 { // the second time nothing has changed
 		r.open()
-		if index, _ := r.machine.Applied(); r.image != nil || r.machine.Imaged() != 4 || index != 4 || r.flushed != 4 ||
+		if index, _ := r.machine.Applied(); r.image != nil || r.machine.CheckpointIndex() != 4 || index != 4 || r.flushed != 4 ||
 			r.log.Group(logGroup).FirstIndex() != 5 || r.machine.KV().Rev() != 4 {
-			t.Fatalf("opened at index %d, %d of it flushed, image %v of %d, log from %d", index, r.flushed, r.image, r.machine.Imaged(), r.log.Group(logGroup).FirstIndex())
+			t.Fatalf("opened at index %d, %d of it flushed, image %v of %d, log from %d", index, r.flushed, r.image, r.machine.CheckpointIndex(), r.log.Group(logGroup).FirstIndex())
 		}
 		if err := errors.Join(r.prepareRestart(), r.close()); err != nil {
 			t.Fatal(err)
@@ -128,15 +128,15 @@ func TestPrepareRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.open()
-	if c, err := r.machine.KV().Range([]byte("c"), nil, mvcc.RangeOptions{}); err != nil || r.image != nil || r.flushed != 5 || r.machine.Imaged() != 4 || len(c.KVs) != 1 || c.KVs[0].ModRevision != 5 {
-		t.Errorf("%d is flushed, image: %v of %d; c is %v, %v", r.flushed, r.image, r.machine.Imaged(), c.KVs, err)
+	if c, err := r.machine.KV().Range([]byte("c"), nil, mvcc.RangeOptions{}); err != nil || r.image != nil || r.flushed != 5 || r.machine.CheckpointIndex() != 4 || len(c.KVs) != 1 || c.KVs[0].ModRevision != 5 {
+		t.Errorf("%d is flushed, image: %v of %d; c is %v, %v", r.flushed, r.image, r.machine.CheckpointIndex(), c.KVs, err)
 	}
 }
 
 // If the volume has no space for a checkpoint in addition to the next flush, the previous checkpoint is
 // removed and no new one is written. The engine is still flushed.
-func TestImageGivesWayToAFlush(t *testing.T) {
-	r := &stoppedMember{t: t, disk: memdisk.New(1)}
+func TestCheckpointYieldsSpaceToFlush(t *testing.T) {
+	r := &restartableMember{t: t, disk: memdisk.New(1)}
 	r.open()
 	r.put("a", "b")
 	if err := errors.Join(r.prepareRestart(), r.close()); err != nil {
@@ -145,11 +145,11 @@ func TestImageGivesWayToAFlush(t *testing.T) {
 	r.open()
 	r.put(manyKeys...)
 	applied, _ := r.machine.Applied()
-	r.engines.HasImageRoom = func() bool { return false }
-	if err := r.prepareRestart(); !errors.Is(err, ErrNoImageRoom) {
+	r.engines.HasCheckpointSpace = func() bool { return false }
+	if err := r.prepareRestart(); !errors.Is(err, ErrNoCheckpointSpace) {
 		t.Errorf("without room for an image: %v", err)
 	}
-	if image, err := r.engines.OpenImage(); image != nil || err != nil {
+	if image, err := r.engines.OpenCheckpoint(); image != nil || err != nil {
 		t.Errorf("an image is left: %v", err)
 	}
 	if err := r.close(); err != nil {
@@ -165,16 +165,16 @@ func TestImageGivesWayToAFlush(t *testing.T) {
 }
 
 // Writing a checkpoint is aborted when the volume runs out of space, and the previous checkpoint is kept.
-func TestImageEndsWithoutRoom(t *testing.T) {
-	r := &stoppedMember{t: t, disk: memdisk.New(1)}
+func TestCheckpointAbortsWithoutSpace(t *testing.T) {
+	r := &restartableMember{t: t, disk: memdisk.New(1)}
 	r.open()
 	r.put("a", "b")
 	if err := r.prepareRestart(); err != nil {
 		t.Fatal(err)
 	}
 	written := 0
-	r.engines.HasImageRoom = func() bool { return written < 4*syncEveryBytes }
-	err := r.engines.WriteImage(func(w io.WriterAt) error {
+	r.engines.HasCheckpointSpace = func() bool { return written < 4*syncEveryBytes }
+	err := r.engines.WriteCheckpoint(func(w io.WriterAt) error {
 		for written < 100*syncEveryBytes {
 			n, err := w.WriteAt(make([]byte, syncEveryBytes/4), int64(written))
 			if written += n; err != nil {
@@ -183,7 +183,7 @@ func TestImageEndsWithoutRoom(t *testing.T) {
 		}
 		return nil
 	})
-	if !errors.Is(err, ErrNoImageRoom) || written > 5*syncEveryBytes {
+	if !errors.Is(err, ErrNoCheckpointSpace) || written > 5*syncEveryBytes {
 		t.Errorf("%d bytes are written: %v", written, err)
 	}
 	names, err := r.disk.List("engine")
@@ -196,12 +196,12 @@ func TestImageEndsWithoutRoom(t *testing.T) {
 }
 
 // A member that flushed and wrote a checkpoint just before stopping still has a log to truncate.
-func TestStopShortensTheLogAfterAFlush(t *testing.T) {
-	r := &stoppedMember{t: t, disk: memdisk.New(1)}
+func TestShutdownTruncatesLogAfterFlush(t *testing.T) {
+	r := &restartableMember{t: t, disk: memdisk.New(1)}
 	r.open()
 	r.put("a", "b")
 	_, err := r.machine.Flush()
-	if err := errors.Join(err, r.engines.WriteImage(r.machine.WriteImage), r.close()); err != nil {
+	if err := errors.Join(err, r.engines.WriteCheckpoint(r.machine.WriteCheckpoint), r.close()); err != nil {
 		t.Fatal(err)
 	}
 	r.open()
@@ -220,7 +220,7 @@ func TestStopShortensTheLogAfterAFlush(t *testing.T) {
 // After a power failure at any disk operation, the next startup finds everything that was stored.
 func TestPowerCutWhilePreparingRestart(t *testing.T) {
 	for cut := 0; ; cut++ {
-		r := &stoppedMember{t: t, disk: memdisk.New(uint64(cut))}
+		r := &restartableMember{t: t, disk: memdisk.New(uint64(cut))}
 		r.open()
 		r.put("a", "b")
 		if cut%2 == 1 {

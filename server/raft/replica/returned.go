@@ -11,7 +11,7 @@ import (
 // followed. This member therefore keeps its own commands only while a client is waiting for them. It cannot
 // know that for entries forwarded by other members, so it keeps those only for about as long as a leader
 // change takes.
-type returned struct {
+type retryQueue struct {
 	electionTicks int
 	ticks         int
 	// own lists this member's entries by first sequence number. Their commands are requeued on the next tick,
@@ -21,56 +21,56 @@ type returned struct {
 	// proposed, as a probe, until one is sent. probed is set if that has happened since the last tick.
 	blocked, probed bool
 	// forwarded holds the entries of other members, oldest first.
-	others      []returnedEntry
-	othersBytes int
+	forwarded      []retryEntry
+	forwardedBytes int
 	// pausedUntil is the tick at which this member resumes proposing after a pause.
 	pausedUntil int
 }
 
-type returnedEntry struct {
+type retryEntry struct {
 	*raftpb.Entry
 	// expiryTick is the tick at which the entry is dropped. Its proposer then times out.
-	until int
+	expiryTick int
 }
 
 // Entries of other members are kept for retryElectionTimeouts election timeouts.
-const returnedElections = 2
+const retryElectionTimeouts = 2
 
-func (b *returned) tick(p *Proposals) {
+func (b *retryQueue) tick(p *Proposals) {
 	b.ticks++
 	if b.probed && len(b.own) == 0 {
 		b.blocked = false
 	}
 	b.probed = false
-	p.takeBackAll(b.own)
+	p.requeueAll(b.own)
 	b.own = nil
-	for len(b.others) > 0 && b.others[0].until <= b.ticks {
+	for len(b.forwarded) > 0 && b.forwarded[0].expiryTick <= b.ticks {
 		b.dropOldest()
 	}
 }
 
-func (b *returned) dropOldest() {
-	b.othersBytes -= len(b.others[0].GetData())
-	b.others = dropFirst(b.others, 1)
+func (b *retryQueue) dropOldest() {
+	b.forwardedBytes -= len(b.forwarded[0].GetData())
+	b.forwarded = dropFirst(b.forwarded, 1)
 }
 
 // addDropped queues forwarded entries that Raft dropped.
-func (b *returned) refused(p *Proposals, entries []*raftpb.Entry) {
+func (b *retryQueue) addDropped(p *Proposals, entries []*raftpb.Entry) {
 	for _, e := range entries {
 		if seq, own := p.isOwn(e); own {
-			p.unsent(seq)
+			p.markUnsent(seq)
 			b.own = append(b.own, seq)
-		} else if len(b.others) == 0 || b.othersBytes+len(e.GetData()) <= p.limitBytes {
-			b.others = append(b.others, returnedEntry{e, b.ticks + returnedElections*b.electionTicks})
-			b.othersBytes += len(e.GetData())
+		} else if len(b.forwarded) == 0 || b.forwardedBytes+len(e.GetData()) <= p.limitBytes {
+			b.forwarded = append(b.forwarded, retryEntry{e, b.ticks + retryElectionTimeouts*b.electionTicks})
+			b.forwardedBytes += len(e.GetData())
 		}
 	}
 }
 
 // propose passes the entries of other members to Raft again.
-func (b *returned) propose(r *Replica) {
-	for len(b.others) > 0 {
-		m := &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: &r.id, Entries: []*raftpb.Entry{b.others[0].Entry}}
+func (b *retryQueue) propose(r *Replica) {
+	for len(b.forwarded) > 0 {
+		m := &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: &r.id, Entries: []*raftpb.Entry{b.forwarded[0].Entry}}
 		if r.node.Step(m) != nil {
 			return
 		}
@@ -78,15 +78,15 @@ func (b *returned) propose(r *Replica) {
 	}
 }
 
-func (b *returned) paused() bool { return b.ticks < b.pausedUntil }
+func (b *retryQueue) paused() bool { return b.ticks < b.pausedUntil }
 
 // ProposalNotSent queues this member's forwarded proposals that could not be sent for a retry. It drops the
 // proposals of other members, which only a member that was recently the leader has.
-func (r *Replica) Unsent(entries []*raftpb.Entry) {
+func (r *Replica) ProposalNotSent(entries []*raftpb.Entry) {
 	for _, e := range entries {
 		if seq, own := r.Proposals.isOwn(e); own {
-			r.Proposals.unsent(seq)
-			r.returned.own, r.returned.blocked = append(r.returned.own, seq), true
+			r.Proposals.markUnsent(seq)
+			r.retries.own, r.retries.blocked = append(r.retries.own, seq), true
 		}
 	}
 }
@@ -95,7 +95,7 @@ func (r *Replica) Unsent(entries []*raftpb.Entry) {
 // given up in the meantime, which the member learns only now. It therefore holds back its own commands for a
 // few ticks, and drops the entries of other members.
 func (r *Replica) Paused() {
-	b := &r.returned
-	b.others, b.othersBytes = nil, 0
+	b := &r.retries
+	b.forwarded, b.forwardedBytes = nil, 0
 	b.pausedUntil = b.ticks + max(2, b.electionTicks/2)
 }

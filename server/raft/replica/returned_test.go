@@ -13,7 +13,7 @@ import (
 func followerOf2(t *testing.T) *Replica {
 	t.Helper()
 	r := newReplica(t, 1, 2, 3)
-	hear(t, r, 2, 2)
+	followLeader(t, r, 2, 2)
 	return r
 }
 
@@ -72,7 +72,7 @@ func propose(t *testing.T, r *Replica, bodies ...string) (waiters []*Waiter) {
 
 // A follower that hears from its leader but cannot connect to it keeps retrying its clients' commands, in
 // order. It drops a command once its client has canceled, even if others in the same entry are still waiting.
-func TestUnsentCommandsOfWhoGaveUpAreDropped(t *testing.T) {
+func TestUnsentAbandonedCommandsAreDropped(t *testing.T) {
 	r := followerOf2(t)
 	w := propose(t, r, "a", "b")
 	entries := forwarded(t, r)
@@ -80,21 +80,21 @@ func TestUnsentCommandsOfWhoGaveUpAreDropped(t *testing.T) {
 	entries = append(entries, forwarded(t, r)...)
 	for range 5 {
 		wantBodies(t, entries, "a", "b", "c")
-		r.Unsent(entries)
+		r.ProposalNotSent(entries)
 		if again := forwarded(t, r); len(again) != 0 {
 			t.Fatalf("proposed again before a tick: %v", again)
 		}
 		r.Tick()
 		entries = forwarded(t, r)
 	}
-	r.Unsent(entries)
-	r.Proposals.Forget(w[0])
+	r.ProposalNotSent(entries)
+	r.Proposals.Abandon(w[0])
 	r.Tick()
 	wantBodies(t, forwarded(t, r), "b", "c")
 }
 
 // While a follower cannot reach its leader, it does not re-encode all queued commands on every tick.
-func TestOneEntryATickWithoutAConnection(t *testing.T) {
+func TestOneProbePerTickWithoutConnection(t *testing.T) {
 	r := followerOf2(t)
 	const entries = 5
 	for range entries {
@@ -106,7 +106,7 @@ func TestOneEntryATickWithoutAConnection(t *testing.T) {
 		if len(got) != want {
 			t.Errorf("%d entries are proposed, want %d", len(got), want)
 		}
-		r.Unsent(got)
+		r.ProposalNotSent(got)
 		r.Tick()
 	}
 	offered(entries)
@@ -147,8 +147,8 @@ func TestRefusedEntriesAreDroppedAfterAWhile(t *testing.T) {
 	}
 	heartbeat(t, r, 2, 9)
 	wantBodies(t, forwarded(t, r), "new")
-	if r.returned.othersBytes != 0 {
-		t.Errorf("%d bytes are counted of entries that are gone", r.returned.othersBytes)
+	if r.retries.forwardedBytes != 0 {
+		t.Errorf("%d bytes are counted of entries that are gone", r.retries.forwardedBytes)
 	}
 }
 
@@ -160,7 +160,7 @@ func TestCommandsWaitAfterAPause(t *testing.T) {
 	if got := forwarded(t, r); len(got) != 0 {
 		t.Errorf("proposed at once: %q", bodies(t, got))
 	}
-	r.Proposals.Forget(w[0])
+	r.Proposals.Abandon(w[0])
 	for range 5 {
 		r.Tick()
 	}
@@ -171,8 +171,8 @@ func TestCommandsWaitAfterAPause(t *testing.T) {
 func TestLargeRefusedEntryIsKept(t *testing.T) {
 	r := followerOf2(t)
 	r.Proposals.limitBytes = 10
-	r.returned.refused(r.Proposals, []*raftpb.Entry{{Data: make([]byte, 20)}, {Data: make([]byte, 1)}})
-	if n := len(r.returned.others); n != 1 {
+	r.retries.addDropped(r.Proposals, []*raftpb.Entry{{Data: make([]byte, 20)}, {Data: make([]byte, 1)}})
+	if n := len(r.retries.forwarded); n != 1 {
 		t.Errorf("%d entries are kept, want the first one", n)
 	}
 }

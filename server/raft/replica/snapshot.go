@@ -26,9 +26,9 @@ import (
 //
 // Neither side holds more than one block in memory, however large the snapshot is.
 const (
-	snapshotMagic   = "MSSNAP"
-	snapshotVersion = 1
-	snapshotHeader  = len(snapshotMagic) + 1 + 4 + 8 + 8
+	snapshotMagic       = "MSSNAP"
+	snapshotVersion     = 1
+	snapshotHeaderBytes = len(snapshotMagic) + 1 + 4 + 8 + 8
 	// blockBytes is the target size of a block. The last row may exceed it.
 	blockBytes = 256 << 10
 	// maxBlockBytes exceeds any block that a sender writes, so a longer block indicates corruption.
@@ -36,13 +36,13 @@ const (
 )
 
 // ErrSnapshotCorrupt means that a received snapshot is corrupt or incomplete. None of it is used.
-var ErrSnapshotDamaged = errors.New("replica: the snapshot is corrupt")
+var ErrSnapshotCorrupt = errors.New("replica: the snapshot is corrupt")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // groupKeyRanges returns the engine key ranges of a group's rows: the group's own prefix, and the prefixes of
 // its keyspaces.
-func spans(g state.GroupID) [][2][]byte {
+func groupKeyRanges(g state.GroupID) [][2][]byte {
 	own := g.Prefix().Key()
 	return [][2][]byte{{own, engine.PrefixEnd(own)}, {engine.FirstKeyspace.Key(), engine.LocalRows.Key()}}
 }
@@ -50,11 +50,11 @@ func spans(g state.GroupID) [][2][]byte {
 // WriteSnapshot streams all rows of a group from an immutable view of the engine.
 func WriteSnapshot(dst io.Writer, g state.GroupID, index, term uint64, view engine.Reader) error {
 	w := &snapshotWriter{w: bufio.NewWriterSize(dst, blockBytes)}
-	w.header(g, index, term)
+	w.writeHeader(g, index, term)
 	for s := engine.Space(0); s < engine.SpaceCount; s++ {
-		for _, span := range spans(g) {
+		for _, span := range groupKeyRanges(g) {
 			err := view.Scan(s, span[0], span[1], func(k, v []byte) (bool, error) {
-				w.row(s, k, v)
+				w.writeRow(s, k, v)
 				return w.err == nil, w.err
 			})
 			if err != nil {
@@ -62,15 +62,15 @@ func WriteSnapshot(dst io.Writer, g state.GroupID, index, term uint64, view engi
 			}
 		}
 	}
-	return w.end()
+	return w.finish()
 }
 
 type snapshotWriter struct {
-	w     *bufio.Writer
-	block []byte
-	rows  uint64
-	sums  uint32
-	err   error
+	w        *bufio.Writer
+	block    []byte
+	rows     uint64
+	checksum uint32
+	err      error
 }
 
 func (w *snapshotWriter) write(b []byte) {
@@ -79,7 +79,7 @@ func (w *snapshotWriter) write(b []byte) {
 	}
 }
 
-func (w *snapshotWriter) header(g state.GroupID, index, term uint64) {
+func (w *snapshotWriter) writeHeader(g state.GroupID, index, term uint64) {
 	b := append([]byte(snapshotMagic), snapshotVersion)
 	b = binary.BigEndian.AppendUint32(b, uint32(g))
 	b = binary.BigEndian.AppendUint64(b, index)
@@ -87,7 +87,7 @@ func (w *snapshotWriter) header(g state.GroupID, index, term uint64) {
 	w.write(binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)))
 }
 
-func (w *snapshotWriter) row(s engine.Space, key, value []byte) {
+func (w *snapshotWriter) writeRow(s engine.Space, key, value []byte) {
 	w.block = append(w.block, byte(s))
 	w.block = append(binary.AppendUvarint(w.block, uint64(len(key))), key...)
 	w.block = append(binary.AppendUvarint(w.block, uint64(len(value))), value...)
@@ -102,17 +102,17 @@ func (w *snapshotWriter) flushBlock() {
 		return
 	}
 	sum := crc32.Checksum(w.block, castagnoli)
-	w.sums = crc32.Update(w.sums, castagnoli, binary.BigEndian.AppendUint32(nil, sum))
+	w.checksum = crc32.Update(w.checksum, castagnoli, binary.BigEndian.AppendUint32(nil, sum))
 	w.write(binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, uint32(len(w.block))), sum))
 	w.write(w.block)
 	w.block = w.block[:0]
 }
 
-func (w *snapshotWriter) end() error {
+func (w *snapshotWriter) finish() error {
 	w.flushBlock()
 	b := binary.BigEndian.AppendUint32(nil, 0)
 	b = binary.BigEndian.AppendUint64(b, w.rows)
-	w.write(binary.BigEndian.AppendUint32(b, w.sums))
+	w.write(binary.BigEndian.AppendUint32(b, w.checksum))
 	if w.err == nil {
 		w.err = w.w.Flush()
 	}
@@ -154,10 +154,10 @@ func ReadSnapshot(src io.Reader, g state.GroupID, into engine.Engine) (index, te
 	}
 	var end [12]byte
 	if _, err := io.ReadFull(r, end[:]); err != nil {
-		return 0, 0, fmt.Errorf("%w: the trailer is missing: %w", ErrSnapshotDamaged, err)
+		return 0, 0, fmt.Errorf("%w: the trailer is missing: %w", ErrSnapshotCorrupt, err)
 	}
 	if binary.BigEndian.Uint64(end[:]) != rows || binary.BigEndian.Uint32(end[8:]) != sums {
-		return 0, 0, fmt.Errorf("%w: the trailer does not match: expected %d rows, received %d", ErrSnapshotDamaged, binary.BigEndian.Uint64(end[:]), rows)
+		return 0, 0, fmt.Errorf("%w: the trailer does not match: expected %d rows, received %d", ErrSnapshotCorrupt, binary.BigEndian.Uint64(end[:]), rows)
 	}
 	if err := into.Flush(); err != nil {
 		return 0, 0, fmt.Errorf("store snapshot: %w", err)
@@ -166,15 +166,15 @@ func ReadSnapshot(src io.Reader, g state.GroupID, into engine.Engine) (index, te
 }
 
 func readHeader(r io.Reader, g state.GroupID) (index, term uint64, err error) {
-	var h [snapshotHeader + 4]byte
+	var h [snapshotHeaderBytes + 4]byte
 	if _, err := io.ReadFull(r, h[:]); err != nil {
-		return 0, 0, fmt.Errorf("%w: no header: %w", ErrSnapshotDamaged, err)
+		return 0, 0, fmt.Errorf("%w: no header: %w", ErrSnapshotCorrupt, err)
 	}
-	b := h[:snapshotHeader]
+	b := h[:snapshotHeaderBytes]
 	n := len(snapshotMagic)
 	switch {
-	case string(b[:n]) != snapshotMagic || crc32.Checksum(b, castagnoli) != binary.BigEndian.Uint32(h[snapshotHeader:]):
-		return 0, 0, fmt.Errorf("%w: the header has a wrong magic number or checksum", ErrSnapshotDamaged)
+	case string(b[:n]) != snapshotMagic || crc32.Checksum(b, castagnoli) != binary.BigEndian.Uint32(h[snapshotHeaderBytes:]):
+		return 0, 0, fmt.Errorf("%w: the header has a wrong magic number or checksum", ErrSnapshotCorrupt)
 	case b[n] != snapshotVersion:
 		return 0, 0, fmt.Errorf("replica: the snapshot has format %d, but this version reads format %d", b[n], snapshotVersion)
 	case binary.BigEndian.Uint32(b[n+1:]) != uint32(g):
@@ -187,17 +187,17 @@ func readHeader(r io.Reader, g state.GroupID) (index, term uint64, err error) {
 func readBlock(r io.Reader) (block []byte, sum uint32, err error) {
 	var h [4]byte
 	if _, err := io.ReadFull(r, h[:]); err != nil {
-		return nil, 0, fmt.Errorf("%w: truncated: %w", ErrSnapshotDamaged, err)
+		return nil, 0, fmt.Errorf("%w: truncated: %w", ErrSnapshotCorrupt, err)
 	}
 	n := binary.BigEndian.Uint32(h[:])
 	if n == 0 {
 		return nil, 0, nil
 	}
 	if n > maxBlockBytes {
-		return nil, 0, fmt.Errorf("%w: invalid block length %d", ErrSnapshotDamaged, n)
+		return nil, 0, fmt.Errorf("%w: invalid block length %d", ErrSnapshotCorrupt, n)
 	}
 	if _, err := io.ReadFull(r, h[:]); err != nil {
-		return nil, 0, fmt.Errorf("%w: truncated: %w", ErrSnapshotDamaged, err)
+		return nil, 0, fmt.Errorf("%w: truncated: %w", ErrSnapshotCorrupt, err)
 	}
 	sum = binary.BigEndian.Uint32(h[:])
 	// Read incrementally, so that a corrupt length cannot allocate much more memory than was received.
@@ -206,17 +206,17 @@ func readBlock(r io.Reader) (block []byte, sum uint32, err error) {
 		at := len(block)
 		block = append(block, make([]byte, step)...)
 		if _, err := io.ReadFull(r, block[at:]); err != nil {
-			return nil, 0, fmt.Errorf("%w: truncated: %w", ErrSnapshotDamaged, err)
+			return nil, 0, fmt.Errorf("%w: truncated: %w", ErrSnapshotCorrupt, err)
 		}
 	}
 	if crc32.Checksum(block, castagnoli) != sum {
-		return nil, 0, fmt.Errorf("%w: block checksum mismatch", ErrSnapshotDamaged)
+		return nil, 0, fmt.Errorf("%w: block checksum mismatch", ErrSnapshotCorrupt)
 	}
 	return block, sum, nil
 }
 
 func readRows(block []byte, g state.GroupID, into *engine.Batch) (rows uint64, err error) {
-	in := spans(g)
+	ranges := groupKeyRanges(g)
 	for len(block) > 0 {
 		s := engine.Space(block[0])
 		key, rest, ok := cutBytes(block[1:])
@@ -224,10 +224,10 @@ func readRows(block []byte, g state.GroupID, into *engine.Batch) (rows uint64, e
 		if ok {
 			value, rest, ok = cutBytes(rest)
 		}
-		if !ok || s >= engine.SpaceCount || !slices.ContainsFunc(in, func(span [2][]byte) bool {
+		if !ok || s >= engine.SpaceCount || !slices.ContainsFunc(ranges, func(span [2][]byte) bool {
 			return bytes.Compare(key, span[0]) >= 0 && bytes.Compare(key, span[1]) < 0
 		}) {
-			return 0, fmt.Errorf("%w: a row is malformed", ErrSnapshotDamaged)
+			return 0, fmt.Errorf("%w: a row is malformed", ErrSnapshotCorrupt)
 		}
 		into.Put(s, key, value)
 		block = rest

@@ -92,7 +92,7 @@ func TestSnapshotDamage(t *testing.T) {
 		if _, _, err := ReadSnapshot(bytes.NewReader(damaged), testGroup, openEngine(t)); err == nil {
 			t.Fatalf("byte %d of %d was changed and nobody saw it", i, len(whole))
 		}
-		if _, _, err := ReadSnapshot(bytes.NewReader(whole[:i]), testGroup, openEngine(t)); !errors.Is(err, ErrSnapshotDamaged) {
+		if _, _, err := ReadSnapshot(bytes.NewReader(whole[:i]), testGroup, openEngine(t)); !errors.Is(err, ErrSnapshotCorrupt) {
 			t.Fatalf("cut off at %d of %d: %v", i, len(whole), err)
 		}
 	}

@@ -42,7 +42,7 @@ type GroupStatus struct {
 }
 
 // SoftDeletedKeyspace describes a deleted keyspace that can still be undeleted.
-type RetiredKeyspace struct {
+type SoftDeletedKeyspace struct {
 	state.KeyspaceInfo
 	SizeBytes int64
 	// Until is when the keyspace will be purged. It is purged earlier if the members run low on space.

@@ -23,14 +23,14 @@ type storage struct {
 	machine *atomic.Pointer[state.Machine]
 	// err is the first error from reading the WAL, or reports lost entries. It is kept here because Raft does
 	// not return such errors: it sends a snapshot instead, or panics.
-	failed error
+	err error
 }
 
 // detectLostEntries reports whether a leader's message shows that this member has lost entries, for example
 // because its disk was rolled back to older contents, and if so sets err. A heartbeat's commit index never
 // exceeds the last entry that this member acknowledged in the leader's term. Raft would panic on such a
 // message.
-func (s *storage) lacks(m *raftpb.Message) bool {
+func (s *storage) detectLostEntries(m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgHeartbeat {
 		return false
 	}
@@ -38,11 +38,11 @@ func (s *storage) lacks(m *raftpb.Message) bool {
 	if m.GetCommit() <= last {
 		return false
 	}
-	why := ErrLogBroken
+	cause := ErrLogInconsistent
 	if last == 0 {
-		why = ErrDataLost
+		cause = ErrDataLost
 	}
-	s.failed = fmt.Errorf("%w: this member has acknowledged the entries up to index %d, but its log ends at %d", why, m.GetCommit(), last)
+	s.err = fmt.Errorf("%w: this member has acknowledged the entries up to index %d, but its log ends at %d", cause, m.GetCommit(), last)
 	return true
 }
 
@@ -52,8 +52,8 @@ func (s *storage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 
 func (s *storage) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 	entries, err := s.log.Entries(lo, hi, maxBytes)
-	if err != nil && s.failed == nil && !errors.Is(err, raft.ErrCompacted) && !errors.Is(err, raft.ErrUnavailable) {
-		s.failed = fmt.Errorf("read the WAL: %w", err)
+	if err != nil && s.err == nil && !errors.Is(err, raft.ErrCompacted) && !errors.Is(err, raft.ErrUnavailable) {
+		s.err = fmt.Errorf("read the WAL: %w", err)
 	}
 	return entries, err
 }

@@ -48,6 +48,6 @@ func (r *Replica) favorOnlyVoter(m *raftpb.Message) *raftpb.Message {
 // stop. Until it is told, a removed member keeps voting, because the remaining voters may need its vote to
 // learn that the removal is committed. Only voters notify it, since they know of the removal durably (see
 // delayMemberChange). A learner may learn of it before the only remaining voter does.
-func MustTellRemoved(m *state.Machine, id, other uint64) bool {
+func ShouldNotifyRemoved(m *state.Machine, id, other uint64) bool {
 	return m.Removed(other) && slices.Contains(m.ConfState().Voters, id)
 }

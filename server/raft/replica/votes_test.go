@@ -10,7 +10,7 @@ import (
 
 // A candidate requests votes only once its term and its own vote are durable. Otherwise the other votes could
 // elect it, and after a power failure it could lead twice in one term.
-func TestVotesAreAskedForInADurableTerm(t *testing.T) {
+func TestVoteRequestsWaitForDurableTerm(t *testing.T) {
 	r := newReplica(t, 1, 2)
 	if err := r.Campaign(); err != nil {
 		t.Fatal(err)
@@ -103,7 +103,7 @@ func sent(t *testing.T, r *Replica) (messages []*raftpb.Message) {
 
 // Only a voter notifies a member of its removal, because it knows durably that the removal is committed. A
 // learner, or a voter that was also removed, does not.
-func TestOnlyVotersTellWhoWasRemoved(t *testing.T) {
+func TestOnlyVotersNotifyRemovedMembers(t *testing.T) {
 	m := newReplica(t, 1, 2, 3).storage.machine.Load()
 	changes := []state.MemberChange{
 		{Kind: state.AddLearner, Member: state.Member{ID: 4}},
@@ -116,11 +116,11 @@ func TestOnlyVotersTellWhoWasRemoved(t *testing.T) {
 		}
 	}
 	for id, want := range map[uint64]bool{1: false, 2: false, 3: true, 4: false} {
-		if got := MustTellRemoved(m, id, 1); got != want {
+		if got := ShouldNotifyRemoved(m, id, 1); got != want {
 			t.Errorf("%d tells 1 that it was removed: %v", id, got)
 		}
 	}
-	if MustTellRemoved(m, 3, 4) {
+	if ShouldNotifyRemoved(m, 3, 4) {
 		t.Error("a member that stays is told that it was removed")
 	}
 }

@@ -22,10 +22,10 @@ type Reply struct {
 type Receiver interface{ Receive(r Reply) }
 
 // replyChan is the Receiver for callers that wait on a channel.
-type replies chan Reply
+type replyChan chan Reply
 
 // Receive implements Receiver.
-func (c replies) Receive(r Reply) { c <- r }
+func (c replyChan) Receive(r Reply) { c <- r }
 
 // Waiter represents a pending proposal on the member that made it. It receives exactly one Reply, unless it
 // is abandoned first.
@@ -33,23 +33,23 @@ type Waiter struct {
 	// Deadline is the client's deadline, which may be set before AddAsync; see Proposals.Expired.
 	Deadline time.Time
 	// StartedAt is when the request started. AddAsync sets it if it is zero.
-	Since time.Time
+	StartedAt time.Time
 
 	command   state.Command
 	change    *state.MemberChange
 	proposals *Proposals
 	// receiver receives the reply. finishAll sets it to nil if the waiter was abandoned.
 	receiver Receiver
-	reply    replies // returned by Done; nil for AddAsync
+	reply    replyChan // returned by Done; nil for AddAsync
 	// finished is set once the waiter has a reply or was abandoned. It is guarded by Proposals.mu.
-	over bool
+	finished bool
 	// entry is the entry that contains the proposal, or nil if it has not been proposed yet. It is guarded by
 	// Proposals.mu.
 	entry *pendingEntry
 	// canceled is set if Cancel was called after the reply, and onCancel is the function passed to OnCancel.
 	// Both are guarded by Proposals.mu.
-	ended bool
-	onEnd func()
+	canceled bool
+	onCancel func()
 }
 
 // Done returns the channel that receives the reply to Add or AddChange.
@@ -57,14 +57,14 @@ func (w *Waiter) Done() <-chan Reply { return w.reply }
 
 // Cancel abandons a proposal of AddAsync and delivers r to its receiver. If the receiver already has a reply,
 // Cancel calls the function registered with OnCancel instead.
-func (w *Waiter) End(r Reply) {
-	if receiver := w.proposals.forget(w); receiver != nil {
+func (w *Waiter) Cancel(r Reply) {
+	if receiver := w.proposals.abandon(w); receiver != nil {
 		receiver.Receive(r)
 		return
 	}
 	w.proposals.mu.Lock()
-	w.ended = true
-	f := w.onEnd
+	w.canceled = true
+	f := w.onCancel
 	w.proposals.mu.Unlock()
 	if f != nil {
 		f()
@@ -73,12 +73,12 @@ func (w *Waiter) End(r Reply) {
 
 // OnCancel registers f to be called by Cancel, for a receiver that continues working after it has received
 // its reply. If Cancel was already called, OnCancel calls f immediately.
-func (w *Waiter) OnEnd(f func()) {
+func (w *Waiter) OnCancel(f func()) {
 	w.proposals.mu.Lock()
-	w.onEnd = f
-	ended := w.ended
+	w.onCancel = f
+	canceled := w.canceled
 	w.proposals.mu.Unlock()
-	if ended {
+	if canceled {
 		f()
 	}
 }

@@ -22,14 +22,14 @@ type Append struct {
 	Snapshot  *raftpb.Snapshot
 	responses []*raftpb.Message
 	// voteChanged is set if the term or the vote has changed since the last append.
-	newVote bool
+	voteChanged bool
 	// durable is closed by MarkDurable. It is nil if nothing waits for this append.
 	durable chan struct{}
 }
 
 // MarkDurable signals that Write is durable. The goroutine that performs the append must call it once, before
 // AppendDone and before the next append.
-func (a *Append) Durable() {
+func (a *Append) MarkDurable() {
 	if a.durable != nil {
 		close(a.durable)
 	}
@@ -48,14 +48,14 @@ const maxInlineBytes = 64 << 10
 // index, which needs no disk write, or be a small append on a leader that is the only voter, so that no other
 // voter is waiting for the raft goroutine.
 func (r *Replica) CanAppendInline(a *Append) bool {
-	if r.appends != 1 || a.Snapshot != nil || a.Write.Durable {
+	if r.pendingAppends != 1 || a.Snapshot != nil || a.Write.Durable {
 		return false
 	}
 	switch n := len(a.Write.Entries); {
 	case n == 0:
-		return !a.newVote
+		return !a.voteChanged
 	case n == 1:
-		return r.leadsAlone && !a.newVote && len(a.Write.Entries[0].GetData()) <= maxInlineBytes
+		return r.isSoleVoter && !a.voteChanged && len(a.Write.Entries[0].GetData()) <= maxInlineBytes
 	}
 	return false
 }

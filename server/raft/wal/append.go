@@ -20,7 +20,7 @@ func (l *Log) needsDisk(writes []Write) bool {
 		if hard == (hardState{}) {
 			continue
 		}
-		if hard.term != g.newest.term || hard.vote != g.newest.vote || (w.Durable && hard.commit > g.recorded.hard.commit) {
+		if hard.term != g.latestHard.term || hard.vote != g.latestHard.vote || (w.Durable && hard.commit > g.recorded.hard.commit) {
 			return true
 		}
 	}
@@ -30,7 +30,7 @@ func (l *Log) needsDisk(writes []Write) bool {
 // write writes one append that contains the writes and all pending compactions.
 func (l *Log) write(writes []Write) error {
 	compactions := l.takeCompactions()
-	if err := l.begin(roomFor(writes, len(compactions))); err != nil {
+	if err := l.beginAppend(maxAppendBytes(writes, len(compactions))); err != nil {
 		return err
 	}
 	if err := l.planCompactions(compactions); err != nil {
@@ -38,7 +38,7 @@ func (l *Log) write(writes []Write) error {
 	}
 	for i := range writes {
 		w := &writes[i]
-		if err := l.plan(l.Group(w.Group), w); err != nil {
+		if err := l.planWrite(l.Group(w.Group), w); err != nil {
 			return fmt.Errorf("append to group %d: %w", w.Group, err)
 		}
 	}
@@ -54,9 +54,9 @@ func (l *Log) write(writes []Write) error {
 // synced, and the next append overwrites it.
 func (l *Log) writeMark() error {
 	s := l.tail()
-	mark := appendRecord(make([]byte, 0, recordHeaderBytes), s.end, s.epochSum, l.nextAppend, true, &change{kind: recordMark})
+	mark := appendRecord(make([]byte, 0, recordHeaderBytes), s.end, s.checksumSeed, l.nextAppend, true, &record{kind: recordMark})
 	if _, err := s.file.WriteAt(mark, s.end); err != nil {
-		return fmt.Errorf("write %s at offset %d: %w", s.name, s.end, err)
+		return fmt.Errorf("write %s at offset %d: %w", s.path, s.end, err)
 	}
 	return nil
 }
@@ -68,29 +68,29 @@ func (l *Log) seal() error {
 		return nil
 	}
 	groups := l.sortedGroups()
-	if err := l.begin(roomFor(nil, len(compactions)+len(groups))); err != nil {
+	if err := l.beginAppend(maxAppendBytes(nil, len(compactions)+len(groups))); err != nil {
 		return err
 	}
 	if err := l.planCompactions(compactions); err != nil {
 		return err
 	}
 	for _, g := range groups {
-		if g.newest != g.recorded.hard {
-			if err := l.add(g, change{kind: recordHardState}, true); err != nil {
+		if g.latestHard != g.recorded.hard {
+			if err := l.addRecord(g, record{kind: recordHardState}, true); err != nil {
 				return err
 			}
 		}
 	}
-	l.changes = append(l.changes, change{kind: recordMark})
+	l.records = append(l.records, record{kind: recordMark})
 	l.sealed = true
 	return l.commit()
 }
 
 // maxAppendBytes returns an upper bound for the size of an append. smallRecords is the number of additional
 // compaction and hard state records in it.
-func roomFor(writes []Write, small int) int64 {
-	const perRecord = recordHeaderBytes + hardStateBytes + runHeaderBytes + recordAlignBytes
-	n := int64(small+1) * perRecord // plus a mark
+func maxAppendBytes(writes []Write, smallRecords int) int64 {
+	const perRecord = recordHeaderBytes + hardStateBytes + entriesHeaderBytes + recordAlignBytes
+	n := int64(smallRecords+1) * perRecord // plus a mark
 	for i := range writes {
 		w := &writes[i]
 		n += 2 * perRecord // a reset, plus entries or a hard state
@@ -103,11 +103,11 @@ func roomFor(writes []Write, small int) int64 {
 
 // beginAppend selects the segment for an append of up to sizeBytes. The first append in a segment starts with
 // a checkpoint of each group.
-func (l *Log) begin(roomBytes int64) error {
-	l.changes = l.changes[:0]
+func (l *Log) beginAppend(sizeBytes int64) error {
+	l.records = l.records[:0]
 	// Fill up a segment that is larger than the configured segment size, because the volume may have no space
 	// for a new one.
-	if t := l.tail(); t.end > segmentHeaderBytes && t.end+roomBytes > max(l.o.SegmentSizeBytes, t.sizeBytes) {
+	if t := l.tail(); t.end > segmentHeaderBytes && t.end+sizeBytes > max(l.opts.SegmentSizeBytes, t.sizeBytes) {
 		s, err := l.newSegment(t.seq+1, l.nextAppend)
 		if err != nil {
 			return err
@@ -118,8 +118,8 @@ func (l *Log) begin(roomBytes int64) error {
 		return nil
 	}
 	for _, g := range l.sortedGroups() {
-		if g.recorded != (state{}) {
-			l.changes = append(l.changes, g.recorded.checkpoint(g.id))
+		if g.recorded != (groupState{}) {
+			l.records = append(l.records, g.recorded.checkpoint(g.id))
 		}
 	}
 	return nil
@@ -127,14 +127,14 @@ func (l *Log) begin(roomBytes int64) error {
 
 func (l *Log) planCompactions(groups []*Group) error {
 	for _, g := range groups {
-		at, keepFrom := g.takeCompaction()
+		at, firstSegment := g.takeCompaction()
 		if at.Index <= g.recorded.compacted.Index {
 			continue // a reset has already removed these entries
 		}
-		g.keepFrom = keepFrom
-		g.newest = g.newest.atLeast(at.Index)
+		g.firstSegment = firstSegment
+		g.latestHard = g.latestHard.withMinCommit(at.Index)
 		l.mayReclaim = true
-		if err := l.add(g, change{kind: recordCompact, at: at}, false); err != nil {
+		if err := l.addRecord(g, record{kind: recordCompact, pos: at}, false); err != nil {
 			return fmt.Errorf("compact group %d: %w", g.id, err)
 		}
 	}
@@ -142,14 +142,14 @@ func (l *Log) planCompactions(groups []*Group) error {
 }
 
 // planWrite adds the records of one Write to the append.
-func (l *Log) plan(g *Group, w *Write) error {
+func (l *Log) planWrite(g *Group, w *Write) error {
 	if hard := hardStateOf(w.HardState); hard != (hardState{}) {
-		g.setNewest(hard)
+		g.setLatestHard(hard)
 	}
 	if w.Reset != nil {
 		l.mayReclaim = true
-		g.newest = g.newest.atLeast(w.Reset.Index)
-		if err := l.add(g, change{kind: recordReset, at: *w.Reset}, len(w.Entries) == 0); err != nil {
+		g.latestHard = g.latestHard.withMinCommit(w.Reset.Index)
+		if err := l.addRecord(g, record{kind: recordReset, pos: *w.Reset}, len(w.Entries) == 0); err != nil {
 			return err
 		}
 	}
@@ -157,31 +157,31 @@ func (l *Log) plan(g *Group, w *Write) error {
 		return err
 	}
 	for rest := w.Entries; len(rest) > 0; {
-		n := runLength(rest)
-		c := change{kind: recordEntries, entries: rest[:n:n]}
+		n := entriesPerRecord(rest)
+		c := record{kind: recordEntries, entries: rest[:n:n]}
 		rest = rest[n:]
-		if err := l.add(g, c, len(rest) == 0); err != nil {
+		if err := l.addRecord(g, c, len(rest) == 0); err != nil {
 			return err
 		}
 	}
-	if len(w.Entries) == 0 && w.Reset == nil && g.newest != g.recorded.hard {
-		return l.add(g, change{kind: recordHardState}, true)
+	if len(w.Entries) == 0 && w.Reset == nil && g.latestHard != g.recorded.hard {
+		return l.addRecord(g, record{kind: recordHardState}, true)
 	}
 	return nil
 }
 
 // addRecord adds a record to the append, and applies it to the group's recorded state. With withHard, the
 // record also carries the latest hard state, unless that is already recorded.
-func (l *Log) add(g *Group, c change, withHard bool) error {
+func (l *Log) addRecord(g *Group, c record, withHard bool) error {
 	c.group = g.id
-	if withHard && (g.newest != g.recorded.hard || c.kind == recordHardState) {
-		hard := g.newest
+	if withHard && (g.latestHard != g.recorded.hard || c.kind == recordHardState) {
+		hard := g.latestHard
 		c.hard = &hard
 	}
 	if err := g.recorded.apply(&c); err != nil {
 		return err
 	}
-	l.changes = append(l.changes, c)
+	l.records = append(l.records, c)
 	return nil
 }
 
@@ -201,11 +201,11 @@ func checkEntries(entries []*raftpb.Entry) error {
 }
 
 // entriesPerRecord returns how many of the leading entries go into one record.
-func runLength(entries []*raftpb.Entry) int {
+func entriesPerRecord(entries []*raftpb.Entry) int {
 	size := 0
 	for i, e := range entries {
 		size += entryHeaderBytes + len(e.Data)
-		if size > maxRunBytes && i > 0 {
+		if size > maxRecordBytes && i > 0 {
 			return i
 		}
 	}
@@ -216,9 +216,9 @@ func runLength(entries []*raftpb.Entry) int {
 func (l *Log) commit() error {
 	s := l.tail()
 	l.buf = l.buf[:0]
-	for i := range l.changes {
-		last := i == len(l.changes)-1
-		l.buf = appendRecord(l.buf, s.end, s.epochSum, l.nextAppend, last, &l.changes[i])
+	for i := range l.records {
+		last := i == len(l.records)-1
+		l.buf = appendRecord(l.buf, s.end, s.checksumSeed, l.nextAppend, last, &l.records[i])
 	}
 	if err := l.writeSynced(s, l.buf); err != nil {
 		return err
@@ -228,16 +228,16 @@ func (l *Log) commit() error {
 	if cap(l.buf) > maxIdleBufferBytes {
 		l.buf = nil
 	}
-	for i := range l.changes {
-		c := &l.changes[i]
+	for i := range l.records {
+		c := &l.records[i]
 		if c.kind == recordMark || c.kind == recordCheckpoint {
 			continue
 		}
-		if err := l.Group(c.group).publish(c, s, l.o.CacheBytes); err != nil {
+		if err := l.Group(c.group).publish(c, s, l.opts.CacheBytes); err != nil {
 			return fmt.Errorf("append to group %d: %w", c.group, err)
 		}
 	}
-	clear(l.changes)
+	clear(l.records)
 	if l.mayReclaim && len(l.segments) > 1 {
 		return l.reclaim()
 	}
@@ -252,12 +252,12 @@ func (l *Log) writeSynced(s *segment, b []byte) error {
 	l.sizeBytes.Add(s.sizeBytes - before)
 	begin := time.Now()
 	if _, err := s.file.WriteAt(b, s.end); err != nil {
-		return fmt.Errorf("write %s at offset %d: %w", s.name, s.end, err)
+		return fmt.Errorf("write %s at offset %d: %w", s.path, s.end, err)
 	}
 	written := time.Now()
 	if err := s.file.Sync(); err != nil {
-		return fmt.Errorf("sync %s: %w", s.name, err)
+		return fmt.Errorf("sync %s: %w", s.path, err)
 	}
-	l.o.Observer.Appended(len(b), written.Sub(begin), time.Since(written))
+	l.opts.Observer.Appended(len(b), written.Sub(begin), time.Since(written))
 	return nil
 }

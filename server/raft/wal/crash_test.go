@@ -38,7 +38,7 @@ func (m *model) applyTo(w Write) model {
 
 // violation describes how the recovered content violates the durability guarantee, or returns "" if it does
 // not. The compacted index and the commit index may be older than the model's.
-func (m *model) accepts(c content) string {
+func (m *model) violation(c content) string {
 	switch at := c.compacted.Index; {
 	case at < m.reset.Index || at > m.compacted:
 		return fmt.Sprintf("compacted to %d, want %d to %d", at, m.reset.Index, m.compacted)
@@ -49,7 +49,7 @@ func (m *model) accepts(c content) string {
 	case at > m.reset.Index && m.entries[at-m.reset.Index-1].GetTerm() != c.compacted.Term:
 		return fmt.Sprintf("term %d of compacted entry %d", c.compacted.Term, at)
 	}
-	return sameEntries(c.entries, m.entries[c.compacted.Index-m.reset.Index:])
+	return diffEntries(c.entries, m.entries[c.compacted.Index-m.reset.Index:])
 }
 
 // crashRun drives a WAL, a crashing disk and a model from one seed.
@@ -141,7 +141,7 @@ func (r *crashRun) write(m *model) (w Write) {
 		if n.last() > n.compacted && r.rng.IntN(5) == 0 {
 			first -= r.rng.Uint64N(n.last() - n.compacted)
 		}
-		w.Entries = run(first, r.rng.Uint64N(1000), 1+r.rng.IntN(6), r.rng.IntN(400))
+		w.Entries = makeEntries(first, r.rng.Uint64N(1000), 1+r.rng.IntN(6), r.rng.IntN(400))
 	}
 	if r.rng.IntN(2) == 0 {
 		n = n.applyTo(w)
@@ -174,7 +174,7 @@ func (r *crashRun) failed(err error) {
 // crash simulates a process crash or a power failure, and recovers. after holds the models as they would be
 // after the interrupted append.
 func (r *crashRun) crash(after *[3]model) {
-	if errors.Is(r.l.failed(), memdisk.ErrCrashed) || r.rng.IntN(2) == 0 {
+	if errors.Is(r.l.err(), memdisk.ErrCrashed) || r.rng.IntN(2) == 0 {
 		r.d.Crash()
 	}
 	r.reopen(after)
@@ -197,7 +197,7 @@ func (r *crashRun) reopen(after *[3]model) {
 		r.t.Fatal(err)
 	}
 	r.check(after)
-	r.adopt()
+	r.syncModels()
 }
 
 // check compares the log with the models or, failing that, with after.
@@ -227,7 +227,7 @@ func (r *crashRun) diff(models *[3]model) string {
 		if err != nil {
 			return err.Error()
 		}
-		if diff := models[g].accepts(c); diff != "" {
+		if diff := models[g].violation(c); diff != "" {
 			return fmt.Sprintf("group %d: %s", g, diff)
 		}
 	}
@@ -235,7 +235,7 @@ func (r *crashRun) diff(models *[3]model) string {
 }
 
 // syncModels updates the models with the values that a crash may roll back.
-func (r *crashRun) adopt() {
+func (r *crashRun) syncModels() {
 	for g := range r.models {
 		c, err := contentOf(r.l.Group(GroupID(g)))
 		must(r.t, err)
@@ -252,15 +252,15 @@ func TestBitFlips(t *testing.T) {
 			a := writeLog(t, d, 9)
 			l := mustOpen(t, testOptions(d))
 			must(t, l.Compact(2, 2))
-			must(t, l.Append([]Write{{Group: 2, HardState: hard(4, 4, 4), Entries: run(17, 2, 4, 40)}}))
+			must(t, l.Append([]Write{{Group: 2, HardState: hard(4, 4, 4), Entries: makeEntries(17, 2, 4, 40)}}))
 			before := [2]content{mustContent(t, l.Group(1)), mustContent(t, l.Group(2))}
-			must(t, l.Append([]Write{{Group: 1, Entries: run(10, 4, 1, 30)}}))
+			must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(10, 4, 1, 30)}}))
 			after := [2]content{mustContent(t, l.Group(1)), mustContent(t, l.Group(2))}
 			switch end {
 			case "closed":
 				must(t, l.Close())
 			case "power failed":
-				removeMark(t, d, appended{seg: l.tail().name, end: l.tail().end})
+				removeMark(t, d, appendLocation{seg: l.tail().path, end: l.tail().end})
 			}
 			names := []string{a[0].seg, a[8].seg}
 			if names[0] == names[1] {
@@ -301,7 +301,7 @@ func flipOutcome(t *testing.T, d *memdisk.FS, name string, bit int64, before, af
 
 func sameContents(a, b [2]content) bool {
 	for i := range a {
-		if a[i].hard != b[i].hard || a[i].compacted != b[i].compacted || sameEntries(a[i].entries, b[i].entries) != "" {
+		if a[i].hard != b[i].hard || a[i].compacted != b[i].compacted || diffEntries(a[i].entries, b[i].entries) != "" {
 			return false
 		}
 	}
@@ -310,17 +310,17 @@ func sameContents(a, b [2]content) bool {
 
 // A process that is killed between renaming a new segment and syncing the directory finds the segment at its
 // next startup, and acknowledges appends to it. A power failure must not lose the segment's name then.
-func TestNewSegmentOfACutOffAppendStays(t *testing.T) {
+func TestNewSegmentSurvivesInterruptedAppend(t *testing.T) {
 	for seed := range uint64(30) {
 		d := newDisk(t, seed)
 		l := mustOpen(t, testOptions(d))
-		must(t, l.Append([]Write{{Group: 1, Entries: run(1, 1, 3, 1000)}}))
+		must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(1, 1, 3, 1000)}}))
 		d.FailSync(1) // the new segment's header, then the directory
-		if err := l.Append([]Write{{Group: 1, Entries: run(4, 1, 1, 2000)}}); err == nil {
+		if err := l.Append([]Write{{Group: 1, Entries: makeEntries(4, 1, 1, 2000)}}); err == nil {
 			t.Fatal("the sync of the folder succeeds, so that this tests nothing")
 		}
 		l = mustOpen(t, testOptions(d))
-		must(t, l.Append([]Write{{Group: 1, Entries: run(4, 1, 1, 100)}}))
+		must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(4, 1, 1, 100)}}))
 		d.Crash()
 		l = mustOpen(t, testOptions(d))
 		if last := l.Group(1).LastIndex(); last != 4 {

@@ -9,49 +9,49 @@ import (
 
 // decodePayload decodes the output of appendPayload, and returns errMalformed for anything else. base is the
 // payload's offset in its segment. The returned entries alias payload.
-func decodePayload(h recordHeader, payload []byte, base int64) (change, error) {
-	d := decoder{rest: payload, at: base}
-	c := change{kind: h.kind, group: h.group}
+func decodePayload(h recordHeader, payload []byte, base int64) (record, error) {
+	d := decoder{rest: payload, offset: base}
+	c := record{kind: h.kind, group: h.group}
 	if h.flags&flagHardState != 0 {
 		c.hard = &hardState{d.uint64(), d.uint64(), d.uint64()}
 	}
 	switch h.kind {
 	case recordEntries:
-		d.run(&c)
+		d.entries(&c)
 	case recordReset, recordCompact:
-		c.at = d.position()
+		c.pos = d.position()
 	case recordCheckpoint:
-		c.at = d.position()
-		c.last = d.uint64()
-		d.bad = d.bad || c.last < c.at.Index || c.last-c.at.Index > maxEntries
+		c.pos = d.position()
+		c.lastIndex = d.uint64()
+		d.malformed = d.malformed || c.lastIndex < c.pos.Index || c.lastIndex-c.pos.Index > maxEntries
 	case recordHardState:
-		d.bad = d.bad || c.hard == nil
+		d.malformed = d.malformed || c.hard == nil
 	case recordMark:
-		d.bad = d.bad || c.hard != nil || c.group != 0
+		d.malformed = d.malformed || c.hard != nil || c.group != 0
 	default:
-		d.bad = true
+		d.malformed = true
 	}
-	if d.bad || len(d.rest) != 0 {
-		return change{}, errMalformed
+	if d.malformed || len(d.rest) != 0 {
+		return record{}, errMalformed
 	}
 	return c, nil
 }
 
 // decoder decodes a payload. Once malformed is set, all its methods return zero values.
 type decoder struct {
-	rest []byte
-	at   int64
-	bad  bool
+	rest      []byte
+	offset    int64
+	malformed bool
 }
 
 func (d *decoder) take(n int) []byte {
-	if d.bad || n < 0 || n > len(d.rest) {
-		d.bad = true
+	if d.malformed || n < 0 || n > len(d.rest) {
+		d.malformed = true
 		return nil
 	}
 	b := d.rest[:n:n]
 	d.rest = d.rest[n:]
-	d.at += int64(n)
+	d.offset += int64(n)
 	return b
 }
 
@@ -73,22 +73,22 @@ func (d *decoder) uint32() uint32 {
 
 func (d *decoder) position() Position { return Position{Index: d.uint64(), Term: d.uint64()} }
 
-func (d *decoder) run(c *change) {
+func (d *decoder) entries(c *record) {
 	first, count, zero := d.uint64(), d.uint32(), d.uint32()
-	if d.bad || zero != 0 || count == 0 || int64(count) > int64(len(d.rest)/entryHeaderBytes) || first == 0 || first+uint64(count) < first {
-		d.bad = true
+	if d.malformed || zero != 0 || count == 0 || int64(count) > int64(len(d.rest)/entryHeaderBytes) || first == 0 || first+uint64(count) < first {
+		d.malformed = true
 		return
 	}
 	c.entries = make([]*raftpb.Entry, count)
-	c.places = make([]place, count)
+	c.extents = make([]extent, count)
 	for i := range c.entries {
-		before, offset := d.rest, d.at
+		before, offset := d.rest, d.offset
 		c.entries[i] = d.entry(first + uint64(i))
-		if d.bad {
+		if d.malformed {
 			return
 		}
 		raw := before[:len(before)-len(d.rest)]
-		c.places[i] = place{offset, uint32(len(raw)), crc32.Checksum(raw, castagnoli)}
+		c.extents[i] = extent{offset, uint32(len(raw)), crc32.Checksum(raw, castagnoli)}
 	}
 }
 
@@ -101,14 +101,14 @@ type entryBox struct {
 
 func (d *decoder) entry(index uint64) *raftpb.Entry {
 	term, length, meta := d.uint64(), d.uint32(), d.take(4)
-	if d.bad || meta[1]&^entryFlagsKnow != 0 || meta[2] != 0 || meta[3] != 0 {
-		d.bad = true
+	if d.malformed || meta[1]&^entryFlagsKnown != 0 || meta[2] != 0 || meta[3] != 0 {
+		d.malformed = true
 		return nil
 	}
 	data := d.take(int(length))
 	hasType, hasData := meta[1]&entryHasType != 0, meta[1]&entryHasData != 0
-	if d.bad || length > 0 && !hasData || meta[0] != 0 && !hasType {
-		d.bad = true
+	if d.malformed || length > 0 && !hasData || meta[0] != 0 && !hasType {
+		d.malformed = true
 		return nil
 	}
 	box := &entryBox{term: term, index: index, kind: raftpb.EntryType(meta[0])}
@@ -124,7 +124,7 @@ func (d *decoder) entry(index uint64) *raftpb.Entry {
 
 // entrySize returns the proto.Size of an entry without using reflection.
 func entrySize(e *raftpb.Entry) uint64 {
-	n := sizeFloor(e.GetTerm(), e.GetIndex(), len(e.Data))
+	n := minEntrySize(e.GetTerm(), e.GetIndex(), len(e.Data))
 	if e.Type != nil {
 		n += 1 + varintBytes(uint64(e.GetType()))
 	}
@@ -135,7 +135,7 @@ func entrySize(e *raftpb.Entry) uint64 {
 }
 
 // minEntrySize returns the smallest proto.Size that an entry with these values can have.
-func sizeFloor(term, index uint64, dataBytes int) uint64 {
+func minEntrySize(term, index uint64, dataBytes int) uint64 {
 	n := 2 + varintBytes(term) + varintBytes(index)
 	if dataBytes > 0 {
 		n += 1 + varintBytes(uint64(dataBytes)) + uint64(dataBytes)

@@ -18,13 +18,13 @@ const (
 	recordAlignBytes   = 8
 	hardStateBytes     = 24
 	positionBytes      = 16
-	runHeaderBytes     = 16
+	entriesHeaderBytes = 16
 	entryHeaderBytes   = 16
 
 	// maxDataBytes limits the data of one entry. Consecutive entries are split into records of about
 	// maxRecordBytes, so that all lengths fit into 32 bits.
-	maxDataBytes = 1 << 30
-	maxRunBytes  = 64 << 20
+	maxDataBytes   = 1 << 30
+	maxRecordBytes = 64 << 20
 	// maxEntries limits the number of entries that a checkpoint may claim for a group, because recovery
 	// allocates memory for them. A real log of that length would not fit into memory.
 	maxEntries = 1 << 27
@@ -40,7 +40,7 @@ var errMalformed = errors.New("malformed record")
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // headerCRCOffset is the offset of the checksum in the segment header.
-const crcField = segmentHeaderBytes - 4
+const headerCRCOffset = segmentHeaderBytes - 4
 
 type segmentHeader struct {
 	seq         uint64
@@ -55,7 +55,7 @@ func (h segmentHeader) encode() []byte {
 	binary.LittleEndian.PutUint64(b[16:], h.seq)
 	binary.LittleEndian.PutUint64(b[24:], h.epoch)
 	binary.LittleEndian.PutUint64(b[32:], h.firstAppend)
-	binary.LittleEndian.PutUint32(b[crcField:], crc32.Checksum(b[:crcField], castagnoli))
+	binary.LittleEndian.PutUint32(b[headerCRCOffset:], crc32.Checksum(b[:headerCRCOffset], castagnoli))
 	return b
 }
 
@@ -64,7 +64,7 @@ func decodeSegmentHeader(b []byte) (segmentHeader, error) {
 	if len(b) < segmentHeaderBytes {
 		return segmentHeader{}, fmt.Errorf("%w: the segment has only %d bytes, which is shorter than its header", ErrCorrupt, len(b))
 	}
-	if string(b[:8]) != magic || le.Uint32(b[crcField:]) != crc32.Checksum(b[:crcField], castagnoli) {
+	if string(b[:8]) != magic || le.Uint32(b[headerCRCOffset:]) != crc32.Checksum(b[:headerCRCOffset], castagnoli) {
 		return segmentHeader{}, fmt.Errorf("%w: the segment header has a wrong magic number or checksum", ErrCorrupt)
 	}
 	if v := le.Uint32(b[8:]); v != formatVersion {
@@ -74,7 +74,7 @@ func decodeSegmentHeader(b []byte) (segmentHeader, error) {
 }
 
 // segmentEpoch returns the epoch of a segment; see the package documentation.
-func epochOf(salt uint32, seq uint64) uint64 { return uint64(salt)<<32 | seq&math.MaxUint32 }
+func segmentEpoch(salt uint32, seq uint64) uint64 { return uint64(salt)<<32 | seq&math.MaxUint32 }
 
 // epochCRC returns the checksum of an epoch, which seeds the checksums of the segment's records.
 func epochCRC(epoch uint64) uint32 {
@@ -97,18 +97,18 @@ const (
 	flagHardState = 1 << 1
 	flagsKnown    = flagLast | flagHardState
 
-	entryHasType   = 1 << 0
-	entryHasData   = 1 << 1
-	entryFlagsKnow = entryHasType | entryHasData
+	entryHasType    = 1 << 0
+	entryHasData    = 1 << 1
+	entryFlagsKnown = entryHasType | entryHasData
 )
 
 type recordHeader struct {
-	crc    uint32
-	length uint32 // payload length
-	kind   recordType
-	flags  uint8
-	group  GroupID
-	number uint64
+	crc          uint32
+	length       uint32 // payload length
+	kind         recordType
+	flags        uint8
+	group        GroupID
+	appendNumber uint64
 }
 
 // decodeRecordHeader decodes a record header, and returns false if it is invalid.
@@ -116,7 +116,7 @@ func decodeRecordHeader(b []byte) (recordHeader, bool) {
 	le := binary.LittleEndian
 	h := recordHeader{
 		crc: le.Uint32(b), length: le.Uint32(b[4:]), kind: recordType(b[8]), flags: b[9],
-		group: GroupID(le.Uint32(b[12:])), number: le.Uint64(b[16:]),
+		group: GroupID(le.Uint32(b[12:])), appendNumber: le.Uint64(b[16:]),
 	}
 	ok := h.kind >= recordEntries && h.kind <= recordMark && h.flags&^flagsKnown == 0 && b[10] == 0 && b[11] == 0
 	return h, ok
@@ -135,35 +135,35 @@ func hardStateOf(h *raftpb.HardState) hardState {
 }
 
 // record is the decoded content of a WAL record.
-type change struct {
+type record struct {
 	kind  recordType
 	group GroupID
 	// hard is nil if the record does not change the hard state.
 	hard *hardState
 	// pos is the position of a reset or a compaction, or the last compacted position of a checkpoint.
 	// lastIndex is the last index of a checkpoint.
-	at   Position
-	last uint64
+	pos       Position
+	lastIndex uint64
 	// entries have consecutive indexes, and extents[i] locates entries[i] in the segment.
 	entries []*raftpb.Entry
-	places  []place
+	extents []extent
 }
 
 // extent locates an entry's header and data in a segment, and holds their CRC32C.
-type place struct {
+type extent struct {
 	offset int64
 	length uint32
 	crc    uint32
 }
 
-func (c *change) payloadBytes() int64 {
+func (c *record) payloadBytes() int64 {
 	n := int64(0)
 	if c.hard != nil {
 		n += hardStateBytes
 	}
 	switch c.kind {
 	case recordEntries:
-		n += runHeaderBytes
+		n += entriesHeaderBytes
 		for _, e := range c.entries {
 			n += entryHeaderBytes + int64(len(e.Data))
 		}
@@ -177,7 +177,7 @@ func (c *change) payloadBytes() int64 {
 
 // appendRecord appends the encoding of c to dst, and sets c.extents. base is the offset in the segment at
 // which dst will be written.
-func appendRecord(dst []byte, base int64, epochSum uint32, number uint64, last bool, c *change) []byte {
+func appendRecord(dst []byte, base int64, checksumSeed uint32, number uint64, last bool, c *record) []byte {
 	le := binary.LittleEndian
 	start := len(dst)
 	flags := uint8(0)
@@ -193,14 +193,14 @@ func appendRecord(dst []byte, base int64, epochSum uint32, number uint64, last b
 	dst = le.AppendUint32(dst, uint32(c.group))
 	dst = le.AppendUint64(dst, number)
 	dst = appendPayload(dst, base, c)
-	le.PutUint32(dst[start:], crc32.Update(epochSum, castagnoli, dst[start+4:]))
+	le.PutUint32(dst[start:], crc32.Update(checksumSeed, castagnoli, dst[start+4:]))
 	for len(dst)%recordAlignBytes != 0 {
 		dst = append(dst, 0)
 	}
 	return dst
 }
 
-func appendPayload(dst []byte, base int64, c *change) []byte {
+func appendPayload(dst []byte, base int64, c *record) []byte {
 	le := binary.LittleEndian
 	if c.hard != nil {
 		dst = le.AppendUint64(dst, c.hard.term)
@@ -209,23 +209,23 @@ func appendPayload(dst []byte, base int64, c *change) []byte {
 	}
 	switch c.kind {
 	case recordEntries:
-		dst = appendRun(dst, base, c)
+		dst = appendEntries(dst, base, c)
 	case recordReset, recordCompact, recordCheckpoint:
-		dst = le.AppendUint64(dst, c.at.Index)
-		dst = le.AppendUint64(dst, c.at.Term)
+		dst = le.AppendUint64(dst, c.pos.Index)
+		dst = le.AppendUint64(dst, c.pos.Term)
 		if c.kind == recordCheckpoint {
-			dst = le.AppendUint64(dst, c.last)
+			dst = le.AppendUint64(dst, c.lastIndex)
 		}
 	}
 	return dst
 }
 
-func appendRun(dst []byte, base int64, c *change) []byte {
+func appendEntries(dst []byte, base int64, c *record) []byte {
 	le := binary.LittleEndian
 	dst = le.AppendUint64(dst, c.entries[0].GetIndex())
 	dst = le.AppendUint32(dst, uint32(len(c.entries)))
 	dst = le.AppendUint32(dst, 0)
-	c.places = make([]place, len(c.entries))
+	c.extents = make([]extent, len(c.entries))
 	for i, e := range c.entries {
 		from := len(dst)
 		flags := byte(0)
@@ -239,7 +239,7 @@ func appendRun(dst []byte, base int64, c *change) []byte {
 		dst = le.AppendUint32(dst, uint32(len(e.Data)))
 		dst = append(dst, byte(e.GetType()), flags, 0, 0)
 		dst = append(dst, e.Data...)
-		c.places[i] = place{base + int64(from), uint32(len(dst) - from), crc32.Checksum(dst[from:], castagnoli)}
+		c.extents[i] = extent{base + int64(from), uint32(len(dst) - from), crc32.Checksum(dst[from:], castagnoli)}
 	}
 	return dst
 }

@@ -14,22 +14,22 @@ import (
 var update = flag.Bool("update", false, "write testdata anew")
 
 // fixHeaderChecksum recomputes the checksum of a modified segment header.
-func resum(b []byte) {
-	binary.LittleEndian.PutUint32(b[crcField:], crc32.Checksum(b[:crcField], castagnoli))
+func fixHeaderChecksum(b []byte) {
+	binary.LittleEndian.PutUint32(b[headerCRCOffset:], crc32.Checksum(b[:headerCRCOffset], castagnoli))
 }
 
-func testChanges() []change {
+func testChanges() []record {
 	h := &hardState{5, 1 << 60, 77}
 	plain, empty, conf := entry(9, 4, "data"), entry(10, 5, ""), entry(11, 5, "c")
 	empty.Data = nil
 	conf.Type = raftpb.EntryConfChangeV2.Enum()
-	return []change{
+	return []record{
 		{kind: recordEntries, group: 1, hard: h, entries: []*raftpb.Entry{plain, empty, conf}},
 		{kind: recordEntries, group: 1 << 31, entries: []*raftpb.Entry{entry(1, 0, "")}},
 		{kind: recordHardState, group: 2, hard: h},
-		{kind: recordReset, group: 3, at: Position{9, 8}},
-		{kind: recordCompact, group: 3, hard: h, at: Position{9, 8}},
-		{kind: recordCheckpoint, group: 3, at: Position{9, 8}, last: 12},
+		{kind: recordReset, group: 3, pos: Position{9, 8}},
+		{kind: recordCompact, group: 3, hard: h, pos: Position{9, 8}},
+		{kind: recordCheckpoint, group: 3, pos: Position{9, 8}, lastIndex: 12},
 		{kind: recordMark},
 	}
 }
@@ -39,20 +39,20 @@ func TestRecordsRoundTrip(t *testing.T) {
 	for i, c := range testChanges() {
 		b := appendRecord([]byte("12345678"), base, epochCRC(7), uint64(i), i%2 == 0, &c)[8:]
 		h, ok := decodeRecordHeader(b)
-		if !ok || h.number != uint64(i) || h.sizeBytes() != int64(len(b)) {
+		if !ok || h.appendNumber != uint64(i) || h.sizeBytes() != int64(len(b)) {
 			t.Fatalf("record %d: header %+v of %d bytes", i, h, len(b))
 		}
 		got, err := decodePayload(h, b[recordHeaderBytes:][:h.length], base+8+recordHeaderBytes)
 		must(t, err)
-		if got.kind != c.kind || got.group != c.group || got.at != c.at || got.last != c.last || (got.hard == nil) != (c.hard == nil) || got.hard != nil && *got.hard != *c.hard {
+		if got.kind != c.kind || got.group != c.group || got.pos != c.pos || got.lastIndex != c.lastIndex || (got.hard == nil) != (c.hard == nil) || got.hard != nil && *got.hard != *c.hard {
 			t.Fatalf("record %d: %+v, want %+v", i, got, c)
 		}
-		if diff := sameEntries(got.entries, c.entries); diff != "" {
+		if diff := diffEntries(got.entries, c.entries); diff != "" {
 			t.Fatalf("record %d: %s", i, diff)
 		}
-		for j := range c.places {
-			if got.places[j] != c.places[j] {
-				t.Fatalf("record %d: entry %d at %+v, want %+v", i, j, got.places[j], c.places[j])
+		for j := range c.extents {
+			if got.extents[j] != c.extents[j] {
+				t.Fatalf("record %d: entry %d at %+v, want %+v", i, j, got.extents[j], c.extents[j])
 			}
 		}
 	}
@@ -90,7 +90,7 @@ func FuzzDecodeRecord(f *testing.F) {
 		if err != nil {
 			return
 		}
-		again := appendRecord(nil, 0, 0, h.number, h.flags&flagLast != 0, &c)
+		again := appendRecord(nil, 0, 0, h.appendNumber, h.flags&flagLast != 0, &c)
 		if !bytes.Equal(again[4:recordHeaderBytes+len(payload)], b[4:recordHeaderBytes+len(payload)]) {
 			t.Fatalf("%x was decoded to %+v and encoded to %x", b, c, again)
 		}

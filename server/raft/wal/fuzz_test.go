@@ -14,23 +14,23 @@ import (
 )
 
 // damageLog creates a log of several segments, which is either closed and sealed or left as by a crash.
-func damageLog(f *testing.F, closed bool) (d *memdisk.FS, whole, torn content) {
+func damageLog(f *testing.F, closed bool) (d *memdisk.FS, complete, torn content) {
 	f.Helper()
 	d = newDisk(f, 1)
 	l := mustOpen(f, testOptions(d))
 	g := l.Group(7)
-	must(f, l.Append([]Write{{Group: 7, HardState: hard(1, 2, 0), Entries: run(1, 1, 6, 300)}}))
-	must(f, l.Append([]Write{{Group: 7, HardState: hard(1, 2, 5), Durable: true}, {Group: 9, Entries: run(1, 1, 2, 10)}}))
-	must(f, l.Append([]Write{{Group: 7, Entries: run(7, 2, 8, 200)}}))
-	must(f, l.Append([]Write{{Group: 7, Entries: run(12, 3, 2, 100)}}))
+	must(f, l.Append([]Write{{Group: 7, HardState: hard(1, 2, 0), Entries: makeEntries(1, 1, 6, 300)}}))
+	must(f, l.Append([]Write{{Group: 7, HardState: hard(1, 2, 5), Durable: true}, {Group: 9, Entries: makeEntries(1, 1, 2, 10)}}))
+	must(f, l.Append([]Write{{Group: 7, Entries: makeEntries(7, 2, 8, 200)}}))
+	must(f, l.Append([]Write{{Group: 7, Entries: makeEntries(12, 3, 2, 100)}}))
 	torn = mustContent(f, g)
-	must(f, l.Append([]Write{{Group: 7, Entries: run(14, 3, 3, 50)}}))
-	whole = mustContent(f, g)
+	must(f, l.Append([]Write{{Group: 7, Entries: makeEntries(14, 3, 3, 50)}}))
+	complete = mustContent(f, g)
 	if closed {
 		must(f, l.Close())
-		torn = whole // the last append is a mark
+		torn = complete // the last append is a mark
 	}
-	return d, whole, torn
+	return d, complete, torn
 }
 
 // FuzzDamage corrupts up to four bytes of a log. The log must then open with all appends, or be reported as
@@ -43,9 +43,9 @@ func FuzzDamage(f *testing.F) {
 	open, wholeOpen, tornOpen := damageLog(f, false)
 	sealed, wholeSealed, tornSealed := damageLog(f, true)
 	f.Fuzz(func(t *testing.T, file uint16, offset, xor uint32, closed bool) {
-		d, whole, torn := open.Clone(1), wholeOpen, tornOpen
+		d, complete, torn := open.Clone(1), wholeOpen, tornOpen
 		if closed {
-			d, whole, torn = sealed.Clone(1), wholeSealed, tornSealed
+			d, complete, torn = sealed.Clone(1), wholeSealed, tornSealed
 		}
 		damage(t, d, int(file), offset, xor)
 		l, err := Open(testOptions(d))
@@ -58,7 +58,7 @@ func FuzzDamage(f *testing.F) {
 			wantCorrupt(t, err)
 			return
 		}
-		if a, b := sameContent(got, whole), sameContent(got, torn); a != "" && b != "" {
+		if a, b := sameContent(got, complete), sameContent(got, torn); a != "" && b != "" {
 			t.Fatalf("file %d, offset %d, bits %x: neither the log (%s) nor all but its last append (%s)", file, offset, xor, a, b)
 		}
 	})
@@ -88,14 +88,14 @@ func sameContent(got, want content) string {
 	if got.hard != want.hard || got.compacted != want.compacted {
 		return fmt.Sprintf("%+v after %+v, want %+v after %+v", got.hard, got.compacted, want.hard, want.compacted)
 	}
-	return sameEntries(got.entries, want.entries)
+	return diffEntries(got.entries, want.entries)
 }
 
 // replaySegment builds a segment with valid checksums from the records in script. Each record in script has
 // four bytes for its kind, flags, group and payload length, followed by the payload. small is false if a
 // checkpoint claims so many entries that repeated runs would exhaust memory.
 func replaySegment(script []byte) (b []byte, small bool) {
-	h := segmentHeader{seq: 1, epoch: epochOf(5, 1), firstAppend: 1}
+	h := segmentHeader{seq: 1, epoch: segmentEpoch(5, 1), firstAppend: 1}
 	b, small = h.encode(), true
 	number := uint64(1)
 	for len(script) >= 4 {
@@ -104,7 +104,7 @@ func replaySegment(script []byte) (b []byte, small bool) {
 		script = script[4+len(payload):]
 		b = appendRaw(b, recordType(kind), flags, GroupID(group), number, h.epoch, payload)
 		c, err := decodePayload(recordHeader{kind: recordType(kind), flags: flags}, payload, 0)
-		small = small && (err != nil || c.last < c.at.Index+1<<16)
+		small = small && (err != nil || c.lastIndex < c.pos.Index+1<<16)
 		if flags&flagLast != 0 {
 			number++
 		}
@@ -115,12 +115,12 @@ func replaySegment(script []byte) (b []byte, small bool) {
 // appendRaw appends a record with an arbitrary payload.
 func appendRaw(dst []byte, kind recordType, flags uint8, group GroupID, number, epoch uint64, payload []byte) []byte {
 	start := len(dst)
-	c := change{kind: recordMark, group: group}
+	c := record{kind: recordMark, group: group}
 	dst = appendRecord(dst, 0, 0, number, false, &c)
 	dst[start+8], dst[start+9] = byte(kind), flags
 	dst = append(dst[:start+recordHeaderBytes], payload...)
 	putLength(dst[start:], len(payload))
-	resumRecord(dst[start:], epoch)
+	fixRecordChecksum(dst[start:], epoch)
 	for len(dst)%recordAlignBytes != 0 {
 		dst = append(dst, 0)
 	}
@@ -128,7 +128,7 @@ func appendRaw(dst []byte, kind recordType, flags uint8, group GroupID, number, 
 }
 
 // scriptOf returns the script that produces the given records.
-func scriptOf(changes ...change) (script []byte) {
+func scriptOf(changes ...record) (script []byte) {
 	for _, c := range changes {
 		r := appendRecord(nil, 0, 0, 1, true, &c)
 		h, _ := decodeRecordHeader(r)
@@ -143,20 +143,20 @@ func scriptOf(changes ...change) (script []byte) {
 func FuzzReplay(f *testing.F) {
 	hs := &hardState{5, 6, 2}
 	f.Add(scriptOf(
-		change{kind: recordEntries, group: 1, hard: hs, entries: run(1, 4, 3, 2)},
-		change{kind: recordEntries, group: 1, entries: run(3, 5, 2, 2)},
-		change{kind: recordCompact, group: 1, at: Position{2, 4}},
-		change{kind: recordHardState, group: 2, hard: hs},
-		change{kind: recordMark}))
+		record{kind: recordEntries, group: 1, hard: hs, entries: makeEntries(1, 4, 3, 2)},
+		record{kind: recordEntries, group: 1, entries: makeEntries(3, 5, 2, 2)},
+		record{kind: recordCompact, group: 1, pos: Position{2, 4}},
+		record{kind: recordHardState, group: 2, hard: hs},
+		record{kind: recordMark}))
 	f.Add(scriptOf(
-		change{kind: recordReset, group: 1, at: Position{9, 8}},
-		change{kind: recordEntries, group: 1, entries: run(10, 8, 1, 0)},
-		change{kind: recordCheckpoint, group: 1, at: Position{9, 8}, last: 10}))
-	f.Add(scriptOf(change{kind: recordCheckpoint, group: 3, at: Position{9, 8}, last: 12}))
+		record{kind: recordReset, group: 1, pos: Position{9, 8}},
+		record{kind: recordEntries, group: 1, entries: makeEntries(10, 8, 1, 0)},
+		record{kind: recordCheckpoint, group: 1, pos: Position{9, 8}, lastIndex: 10}))
+	f.Add(scriptOf(record{kind: recordCheckpoint, group: 3, pos: Position{9, 8}, lastIndex: 12}))
 	f.Add(scriptOf(
-		change{kind: recordEntries, group: 1, entries: run(1, 4, 3, 2)},
-		change{kind: recordReset, group: 1, hard: hs, at: Position{1, 9}},
-		change{kind: recordEntries, group: 1, entries: run(2, 9, 3, 2)}))
+		record{kind: recordEntries, group: 1, entries: makeEntries(1, 4, 3, 2)},
+		record{kind: recordReset, group: 1, hard: hs, pos: Position{1, 9}},
+		record{kind: recordEntries, group: 1, entries: makeEntries(2, 9, 3, 2)}))
 	f.Fuzz(func(t *testing.T, script []byte) {
 		segment, small := replaySegment(script)
 		if !small {
@@ -191,11 +191,11 @@ func FuzzReplay(f *testing.F) {
 
 // FuzzSegmentHeader checks that every header that the decoder accepts re-encodes to the same bytes.
 func FuzzSegmentHeader(f *testing.F) {
-	f.Add(segmentHeader{seq: 1, epoch: epochOf(5, 1), firstAppend: 9}.encode(), false)
+	f.Add(segmentHeader{seq: 1, epoch: segmentEpoch(5, 1), firstAppend: 9}.encode(), false)
 	f.Add(make([]byte, segmentHeaderBytes), true)
 	f.Fuzz(func(t *testing.T, b []byte, sum bool) {
 		if sum && len(b) >= segmentHeaderBytes {
-			resum(b)
+			fixHeaderChecksum(b)
 		}
 		h, err := decodeSegmentHeader(b)
 		if err != nil {
@@ -218,6 +218,6 @@ func FuzzSegmentHeader(f *testing.F) {
 func putLength(record []byte, n int) { binary.LittleEndian.PutUint32(record[4:], uint32(n)) }
 
 // fixRecordChecksum recomputes the checksum of a modified record, which must be the last in its buffer.
-func resumRecord(record []byte, epoch uint64) {
+func fixRecordChecksum(record []byte, epoch uint64) {
 	binary.LittleEndian.PutUint32(record, crc32.Update(epochCRC(epoch), castagnoli, record[4:]))
 }

@@ -23,24 +23,24 @@ const entryOverheadBytes = 128
 type Group struct {
 	id GroupID
 	// pinsSegments is the result of PinsSegments.
-	holdsLog atomic.Bool
+	pinsSegments atomic.Bool
 
 	// recorded is the state that replaying the records on disk would produce. latestHard is the latest hard
 	// state, whose commit index may not be on disk yet. firstSegment is the first segment with entries that
 	// recorded needs, or 0 if there is none. All three are owned by the goroutine that runs Append, Open or
 	// Close.
-	recorded state
-	newest   hardState
-	keepFrom uint64
+	recorded     groupState
+	latestHard   hardState
+	firstSegment uint64
 
 	mu        sync.RWMutex // guards the fields below; never held across I/O
 	hard      hardState
 	compacted Position // at or after recorded.compacted
 	// locations[i] locates entry compacted.Index+1+i. Invariant: no entry is in an earlier segment than its
 	// predecessor, because overwriting an entry removes all later ones.
-	positions []position
+	locations []entryLocation
 	// compactedBytes is the cumulativeBytes of the last compacted entry.
-	base int64
+	compactedBytes int64
 	// cache holds a suffix of the log in memory.
 	cache      []*raftpb.Entry
 	cacheBytes int64
@@ -52,11 +52,11 @@ type Group struct {
 func (g *Group) ID() GroupID { return g.id }
 
 // entryLocation is the in-memory index record of a stored entry.
-type position struct {
-	term  uint64
-	seg   *segment // nil only during recovery, if the segment was removed
-	total int64    // the total size of the group's entries up to and including this one
-	place
+type entryLocation struct {
+	term            uint64
+	seg             *segment // nil only during recovery, if the segment was removed
+	cumulativeBytes int64    // the total size of the group's entries up to and including this one
+	extent
 }
 
 // HardState returns a copy of the latest hard state, or nil if there is none.
@@ -84,7 +84,7 @@ func (g *Group) LastIndex() uint64 {
 	return g.lastIndex()
 }
 
-func (g *Group) lastIndex() uint64 { return g.compacted.Index + uint64(len(g.positions)) }
+func (g *Group) lastIndex() uint64 { return g.compacted.Index + uint64(len(g.locations)) }
 
 // Term returns the term of entry i, which may also be FirstIndex-1. It returns raft.ErrCompacted or
 // raft.ErrUnavailable if i is out of range.
@@ -104,27 +104,27 @@ func (g *Group) termAt(i uint64) uint64 {
 	if i == g.compacted.Index {
 		return g.compacted.Term
 	}
-	return g.positions[i-g.compacted.Index-1].term
+	return g.locations[i-g.compacted.Index-1].term
 }
 
 // BytesSince returns the approximate size of the entries after index.
 func (g *Group) BytesSince(index uint64) int64 {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	return g.totalAt(g.lastIndex()) - g.totalAt(min(max(index, g.compacted.Index), g.lastIndex()))
+	return g.cumulativeBytesAt(g.lastIndex()) - g.cumulativeBytesAt(min(max(index, g.compacted.Index), g.lastIndex()))
 }
 
 // cumulativeBytesAt returns the cumulativeBytes of entry i, which may also be the last compacted entry.
-func (g *Group) totalAt(i uint64) int64 {
+func (g *Group) cumulativeBytesAt(i uint64) int64 {
 	if i == g.compacted.Index {
-		return g.base
+		return g.compactedBytes
 	}
-	return g.positions[i-g.compacted.Index-1].total
+	return g.locations[i-g.compacted.Index-1].cumulativeBytes
 }
 
 // publish makes a record in seg visible to readers. The record must already have been applied to g.recorded.
 // publish fails only if entries that the record overwrites were compacted concurrently.
-func (g *Group) publish(c *change, seg *segment, cacheLimit int64) error {
+func (g *Group) publish(c *record, seg *segment, cacheLimit int64) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch c.kind {
@@ -133,51 +133,53 @@ func (g *Group) publish(c *change, seg *segment, cacheLimit int64) error {
 			return fmt.Errorf("entries from index %d were being appended while the log was compacted to index %d", first, g.compacted.Index)
 		}
 		g.addEntries(c, seg, cacheLimit)
-		if g.keepFrom == 0 {
-			g.keepFrom = seg.seq
+		if g.firstSegment == 0 {
+			g.firstSegment = seg.seq
 		}
 	case recordReset:
-		g.dropAll(c.at)
-		g.keepFrom = 0
+		g.dropAll(c.pos)
+		g.firstSegment = 0
 	case recordCompact:
-		if c.at.Index > g.compacted.Index { // otherwise it is already visible to readers
-			g.dropTo(c.at)
+		if c.pos.Index > g.compacted.Index { // otherwise it is already visible to readers
+			g.dropTo(c.pos)
 		}
 	case recordCheckpoint:
-		g.fillFrom(c)
+		g.initFromCheckpoint(c)
 	}
 	if c.hard != nil {
 		g.hard = *c.hard
 	}
-	g.hard = g.hard.atLeast(g.compacted.Index)
+	g.hard = g.hard.withMinCommit(g.compacted.Index)
 	return nil
 }
 
 // setLatestHard sets the latest hard state, with a commit index of at least the compacted index.
-func (g *Group) setNewest(hard hardState) { g.newest = hard.atLeast(g.recorded.compacted.Index) }
+func (g *Group) setLatestHard(hard hardState) {
+	g.latestHard = hard.withMinCommit(g.recorded.compacted.Index)
+}
 
 // publishHard makes the latest hard state visible to readers, even if it is not on disk.
 func (g *Group) publishHard() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.hard = g.newest.atLeast(g.compacted.Index)
+	g.hard = g.latestHard.withMinCommit(g.compacted.Index)
 }
 
 // initFromCheckpoint allocates placeholders for the entries that a checkpoint claims. This has an effect only
 // in the first segment of a recovery; afterwards the entries exist.
-func (g *Group) fillFrom(c *change) {
-	if len(g.positions) == 0 && g.compacted == (Position{}) {
-		g.compacted = c.at
-		g.positions = make([]position, c.last-c.at.Index)
+func (g *Group) initFromCheckpoint(c *record) {
+	if len(g.locations) == 0 && g.compacted == (Position{}) {
+		g.compacted = c.pos
+		g.locations = make([]entryLocation, c.lastIndex-c.pos.Index)
 	}
 }
 
-func (g *Group) addEntries(c *change, seg *segment, cacheLimit int64) {
+func (g *Group) addEntries(c *record, seg *segment, cacheLimit int64) {
 	g.dropFrom(c.entries[0].GetIndex())
-	total := g.totalAt(g.lastIndex())
+	total := g.cumulativeBytesAt(g.lastIndex())
 	for i, e := range c.entries {
-		total += int64(c.places[i].length)
-		g.positions = append(g.positions, position{term: e.GetTerm(), seg: seg, total: total, place: c.places[i]})
+		total += int64(c.extents[i].length)
+		g.locations = append(g.locations, entryLocation{term: e.GetTerm(), seg: seg, cumulativeBytes: total, extent: c.extents[i]})
 		g.cacheBytes += cacheCost(e)
 	}
 	g.cache = append(g.cache, c.entries...)
@@ -199,7 +201,7 @@ func (g *Group) trimCache(n int) {
 }
 
 // EvictCache evicts the entries up to index from the cache. They can still be read from disk.
-func (g *Group) Uncache(index uint64) {
+func (g *Group) EvictCache(index uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	first := g.lastIndex() + 1 - uint64(len(g.cache))
@@ -227,15 +229,15 @@ func (g *Group) dropFrom(i uint64) {
 	}
 	clear(g.cache[kept:])
 	g.cache = g.cache[:kept]
-	g.positions = g.positions[:i-g.compacted.Index-1]
+	g.locations = g.locations[:i-g.compacted.Index-1]
 }
 
 // dropTo discards the entries up to and including at.
 func (g *Group) dropTo(at Position) {
-	g.base = g.totalAt(at.Index)
-	g.positions = g.positions[at.Index-g.compacted.Index:]
+	g.compactedBytes = g.cumulativeBytesAt(at.Index)
+	g.locations = g.locations[at.Index-g.compacted.Index:]
 	g.compacted = at
-	surplus := max(0, len(g.cache)-len(g.positions))
+	surplus := max(0, len(g.cache)-len(g.locations))
 	for _, e := range g.cache[:surplus] {
 		g.cacheBytes -= cacheCost(e)
 	}
@@ -243,13 +245,13 @@ func (g *Group) dropTo(at Position) {
 }
 
 func (g *Group) dropAll(at Position) {
-	g.compacted, g.positions, g.base = at, nil, 0
+	g.compacted, g.locations, g.compactedBytes = at, nil, 0
 	g.cache, g.cacheBytes = nil, 0
 }
 
 // compact hides the entries up to index from readers. If enqueue is set, the caller must add the group to
 // Log.compactions.
-func (g *Group) compact(index uint64) (list bool, err error) {
+func (g *Group) compact(index uint64) (enqueue bool, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if index > g.lastIndex() {
@@ -259,10 +261,10 @@ func (g *Group) compact(index uint64) (list bool, err error) {
 		return false, nil
 	}
 	g.dropTo(Position{Index: index, Term: g.termAt(index)})
-	g.hard = g.hard.atLeast(index)
-	list = !g.compacting
+	g.hard = g.hard.withMinCommit(index)
+	enqueue = !g.compacting
 	g.compacting = true
-	return list, nil
+	return enqueue, nil
 }
 
 // Compacting reports whether a compaction is waiting for the next Append to record it and reclaim its space.
@@ -274,12 +276,12 @@ func (g *Group) Compacting() bool {
 
 // takeCompaction returns the compacted position that readers see, and the first segment with an entry after
 // it, or 0 if there is none.
-func (g *Group) takeCompaction() (at Position, keepFrom uint64) {
+func (g *Group) takeCompaction() (at Position, firstSegment uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.compacting = false
-	if len(g.positions) > 0 {
-		keepFrom = g.positions[0].seg.seq
+	if len(g.locations) > 0 {
+		firstSegment = g.locations[0].seg.seq
 	}
-	return g.compacted, keepFrom
+	return g.compacted, firstSegment
 }

@@ -49,7 +49,7 @@ func entry(index, term uint64, data string) *raftpb.Entry {
 }
 
 // makeEntries returns count entries starting at index first, each with distinct data.
-func run(first, term uint64, count, dataBytes int) []*raftpb.Entry {
+func makeEntries(first, term uint64, count, dataBytes int) []*raftpb.Entry {
 	entries := make([]*raftpb.Entry, count)
 	for i := range entries {
 		data := fmt.Sprintf("%d/%d ", term, first+uint64(i))
@@ -94,7 +94,7 @@ func mustContent(t testing.TB, g *Group) content {
 }
 
 // diffEntries describes the first difference between two lists of entries, or returns "" if they are equal.
-func sameEntries(got, want []*raftpb.Entry) string {
+func diffEntries(got, want []*raftpb.Entry) string {
 	if len(got) != len(want) {
 		return fmt.Sprintf("%d entries, want %d", len(got), len(want))
 	}
@@ -108,7 +108,7 @@ func sameEntries(got, want []*raftpb.Entry) string {
 
 func wantEntries(t testing.TB, g *Group, want []*raftpb.Entry) {
 	t.Helper()
-	if diff := sameEntries(mustContent(t, g).entries, want); diff != "" {
+	if diff := diffEntries(mustContent(t, g).entries, want); diff != "" {
 		t.Fatal(diff)
 	}
 }

@@ -43,9 +43,9 @@ type Observer interface {
 	Appended(sizeBytes int, write, sync time.Duration)
 }
 
-type unobserved struct{}
+type nopObserver struct{}
 
-func (unobserved) Appended(int, time.Duration, time.Duration) {}
+func (nopObserver) Appended(int, time.Duration, time.Duration) {}
 
 // Write is a change to one group's log. An Append may contain several for the same group.
 type Write struct {
@@ -65,7 +65,7 @@ type Write struct {
 
 // Log is an open WAL.
 type Log struct {
-	o         Options
+	opts      Options
 	salt      uint32
 	sizeBytes atomic.Int64
 
@@ -75,8 +75,8 @@ type Log struct {
 	compactions []*Group
 	failure     error // the first failure, after which the log is unusable
 
-	torn    TornTail // set by Open
-	sharing sharing
+	torn        TornTail // set by Open
+	groupCommit groupCommit
 
 	// The fields below are owned by the goroutine that runs Open, append or Close.
 
@@ -86,7 +86,7 @@ type Log struct {
 	sealed     bool       // the last append is a mark, and nothing is waiting to be written
 	mayReclaim bool       // some segments may no longer be needed
 	buf        []byte
-	changes    []change
+	records    []record
 }
 
 // Group returns a group's log, which is empty if the group is new.
@@ -119,7 +119,7 @@ func (l *Log) TornTail() TornTail { return l.torn }
 func (l *Log) Segments() int { return len(l.segments) }
 
 func (l *Log) append(writes []Write) error {
-	if err := l.failed(); err != nil {
+	if err := l.err(); err != nil {
 		return err
 	}
 	if l.needsDisk(writes) {
@@ -131,9 +131,9 @@ func (l *Log) append(writes []Write) error {
 		w := &writes[i]
 		if hard := hardStateOf(w.HardState); hard != (hardState{}) {
 			g := l.Group(w.Group)
-			g.setNewest(hard)
+			g.setLatestHard(hard)
 			g.publishHard()
-			l.sealed = l.sealed && g.newest == g.recorded.hard
+			l.sealed = l.sealed && g.latestHard == g.recorded.hard
 		}
 	}
 	return nil
@@ -143,12 +143,12 @@ func (l *Log) append(writes []Write) error {
 // writes to disk records the compaction and reclaims segments. An index that is already compacted is ignored.
 // An index beyond the last entry returns raft.ErrUnavailable.
 func (l *Log) Compact(id GroupID, index uint64) error {
-	if err := l.failed(); err != nil {
+	if err := l.err(); err != nil {
 		return err
 	}
 	g := l.Group(id)
-	list, err := g.compact(index)
-	if list {
+	enqueue, err := g.compact(index)
+	if enqueue {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.compactions = append(l.compactions, g)
@@ -159,7 +159,7 @@ func (l *Log) Compact(id GroupID, index uint64) error {
 // Close writes everything that is not on disk yet, followed by a mark, and closes the files. The log and its
 // groups must not be used afterwards.
 func (l *Log) Close() error {
-	err := l.failed()
+	err := l.err()
 	if err == nil {
 		err = l.seal()
 	}
@@ -176,7 +176,7 @@ func (l *Log) closeFiles() (err error) {
 	return err
 }
 
-func (l *Log) failed() error {
+func (l *Log) err() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.failure

@@ -50,7 +50,7 @@ func TestReadsAgreeWithRaftsMemoryStorage(t *testing.T) {
 			g, want := l.Group(3), raft.NewMemoryStorage()
 			confChange := entry(7, 3, "")
 			confChange.Type, confChange.Data = raftpb.EntryConfChange.Enum(), nil
-			for _, entries := range [][]*raftpb.Entry{run(1, 1, 8, 20), run(5, 2, 2, 300), {confChange}, run(8, 3, 4, 0)} {
+			for _, entries := range [][]*raftpb.Entry{makeEntries(1, 1, 8, 20), makeEntries(5, 2, 2, 300), {confChange}, makeEntries(8, 3, 4, 0)} {
 				must(t, l.Append([]Write{{Group: 9, Entries: entries}, {Group: 3, Entries: entries}}))
 				must(t, want.Append(entries))
 			}
@@ -59,13 +59,13 @@ func TestReadsAgreeWithRaftsMemoryStorage(t *testing.T) {
 			must(t, want.Compact(4))
 			compareReads(t, g, want)
 			for _, index := range []uint64{3, 6, 9, 6, 100} {
-				g.Uncache(index)
+				g.EvictCache(index)
 				compareReads(t, g, want)
 			}
 			if g.cacheBytes != 0 || len(g.cache) != 0 {
 				t.Errorf("%d entries of %d bytes are still in memory", len(g.cache), g.cacheBytes)
 			}
-			entries := run(12, 3, 2, 30)
+			entries := makeEntries(12, 3, 2, 30)
 			must(t, l.Append([]Write{{Group: 3, Entries: entries}}))
 			must(t, want.Append(entries))
 			compareReads(t, g, want)
@@ -96,7 +96,7 @@ func compareReads(t *testing.T, g *Group, want *raft.MemoryStorage) {
 					continue // Raft never requests this, and MemoryStorage does not allow it
 				}
 				wanted, wantErr := want.Entries(lo, hi, maxBytes)
-				if diff := sameEntries(entries, wanted); diff != "" || !errors.Is(err, wantErr) {
+				if diff := diffEntries(entries, wanted); diff != "" || !errors.Is(err, wantErr) {
 					t.Fatalf("entries [%d,%d) of %d bytes: %s, %v", lo, hi, maxBytes, diff, err)
 				}
 			}
@@ -107,7 +107,7 @@ func compareReads(t *testing.T, g *Group, want *raft.MemoryStorage) {
 func TestHardStateAndReset(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
-	must(t, l.Append([]Write{{Group: 1, HardState: hard(2, 7, 0), Entries: run(1, 2, 5, 10)}}))
+	must(t, l.Append([]Write{{Group: 1, HardState: hard(2, 7, 0), Entries: makeEntries(1, 2, 5, 10)}}))
 	before := d.Operations()
 	must(t, l.Append([]Write{{Group: 1, HardState: hard(2, 7, 4)}}))
 	if d.Operations() != before {
@@ -117,15 +117,15 @@ func TestHardStateAndReset(t *testing.T) {
 		t.Fatalf("hard state %+v", h)
 	}
 	syncs := d.Syncs()
-	must(t, l.Append([]Write{{Group: 1, HardState: hard(3, 0, 4)}, {Group: 2, Entries: run(1, 1, 1, 1)}}))
+	must(t, l.Append([]Write{{Group: 1, HardState: hard(3, 0, 4)}, {Group: 2, Entries: makeEntries(1, 1, 1, 1)}}))
 	if d.Syncs() != syncs+1 || d.Operations() != before+3 {
 		t.Fatalf("%d syncs, %d operations for an append", d.Syncs()-syncs, d.Operations()-before)
 	}
-	must(t, l.Append([]Write{{Group: 1, Reset: &Position{100, 5}, Entries: run(101, 6, 2, 10)}}))
+	must(t, l.Append([]Write{{Group: 1, Reset: &Position{100, 5}, Entries: makeEntries(101, 6, 2, 10)}}))
 	check := func(l *Log) {
 		t.Helper()
 		c := mustContent(t, l.Group(1))
-		if diff := sameEntries(c.entries, run(101, 6, 2, 10)); diff != "" || c.compacted != (Position{100, 5}) {
+		if diff := diffEntries(c.entries, makeEntries(101, 6, 2, 10)); diff != "" || c.compacted != (Position{100, 5}) {
 			t.Fatalf("after the reset: %+v, %s", c.compacted, diff)
 		}
 		if c.hard != (hardState{3, 0, 100}) {
@@ -140,7 +140,7 @@ func TestHardStateAndReset(t *testing.T) {
 func TestCommitIndexIsWrittenByClose(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
-	must(t, l.Append([]Write{{Group: 1, HardState: hard(2, 7, 0), Entries: run(1, 2, 5, 10)}}))
+	must(t, l.Append([]Write{{Group: 1, HardState: hard(2, 7, 0), Entries: makeEntries(1, 2, 5, 10)}}))
 	must(t, l.Append([]Write{{Group: 1, HardState: hard(2, 7, 5)}}))
 	must(t, l.Close())
 	if h := hardStateOf(mustOpen(t, testOptions(d)).Group(1).HardState()); h != (hardState{2, 7, 5}) {
@@ -150,7 +150,7 @@ func TestCommitIndexIsWrittenByClose(t *testing.T) {
 
 func TestBytesSince(t *testing.T) {
 	l := mustOpen(t, testOptions(newDisk(t, 1)))
-	must(t, l.Append([]Write{{Group: 1, Entries: run(1, 1, 10, 96)}}))
+	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(1, 1, 10, 96)}}))
 	g := l.Group(1)
 	must(t, l.Compact(1, 4))
 	all, half := g.BytesSince(0), g.BytesSince(7)
@@ -163,9 +163,9 @@ func TestBytesSince(t *testing.T) {
 func TestCompactRecyclesSegments(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
-	must(t, l.Append([]Write{{Group: 2, Entries: run(1, 1, 1, 10)}}))
+	must(t, l.Append([]Write{{Group: 2, Entries: makeEntries(1, 1, 1, 10)}}))
 	for i := range uint64(200) {
-		must(t, l.Append([]Write{{Group: 1, Entries: run(i+1, 1, 1, 500)}}))
+		must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(i+1, 1, 1, 500)}}))
 		if i >= 5 && i < 100 {
 			must(t, l.Compact(1, i-5))
 		}
@@ -177,7 +177,7 @@ func TestCompactRecyclesSegments(t *testing.T) {
 	}
 	must(t, l.Compact(2, 1))
 	must(t, l.Compact(1, 195))
-	must(t, l.Append([]Write{{Group: 1, Entries: run(201, 1, 1, 500)}}))
+	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(201, 1, 1, 500)}}))
 	names, err = d.List(testDir)
 	must(t, err)
 	spares := 0
@@ -199,22 +199,22 @@ func TestCompactRecyclesSegments(t *testing.T) {
 	must(t, l.Compact(1, 3))
 	must(t, l.Close())
 	l = mustOpen(t, testOptions(d))
-	wantEntries(t, l.Group(1), run(200, 1, 2, 500))
+	wantEntries(t, l.Group(1), makeEntries(200, 1, 2, 500))
 }
 
 // An append that is larger than a segment gets its own segment, which is not reused.
 func TestOversizedAppend(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
-	entries := run(1, 1, 3, 5000)
+	entries := makeEntries(1, 1, 3, 5000)
 	must(t, l.Append([]Write{{Group: 1, Entries: entries[:1]}}))
 	must(t, l.Append([]Write{{Group: 1, Entries: entries[1:]}}))
 	must(t, l.Close())
 	l = mustOpen(t, testOptions(d))
 	wantEntries(t, l.Group(1), entries)
 	must(t, l.Compact(1, 3))
-	must(t, l.Append([]Write{{Group: 1, Entries: run(4, 1, 1, 4000)}}))
-	must(t, l.Append([]Write{{Group: 1, Entries: run(5, 1, 1, 100)}}))
+	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(4, 1, 1, 4000)}}))
+	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(5, 1, 1, 100)}}))
 	for _, spare := range l.spares {
 		f, err := d.Open(spare)
 		must(t, err)
@@ -229,7 +229,7 @@ func TestOpenDropsSpares(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
 	for i := range uint64(40) {
-		must(t, l.Append([]Write{{Group: 1, Entries: run(i+1, 1, 1, 3000)}}))
+		must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(i+1, 1, 1, 3000)}}))
 	}
 	must(t, l.Compact(1, 39))
 	must(t, l.Close())
@@ -239,7 +239,7 @@ func TestOpenDropsSpares(t *testing.T) {
 		t.Fatalf("too few spare files in %v", names)
 	}
 	l = mustOpen(t, testOptions(d))
-	wantEntries(t, l.Group(1), run(40, 1, 1, 3000))
+	wantEntries(t, l.Group(1), makeEntries(40, 1, 1, 3000))
 	names, err = d.List(testDir)
 	must(t, err)
 	if strings.HasPrefix(names[len(names)-1], sparePrefix) {
@@ -254,28 +254,28 @@ func TestLongSegmentIsUsedUp(t *testing.T) {
 	o := testOptions(d)
 	o.SegmentSizeBytes = 8 * 4096
 	l := mustOpen(t, o)
-	must(t, l.Append([]Write{{Group: 1, Entries: run(1, 1, 3, 4000)}}))
+	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(1, 1, 3, 4000)}}))
 	must(t, l.Close())
 	d.SetCapacity(8*4096 + 500)
 	l = mustOpen(t, testOptions(d))
-	must(t, l.Append([]Write{{Group: 1, Entries: run(4, 1, 1, 4000)}}))
+	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(4, 1, 1, 4000)}}))
 	must(t, l.Close())
 	l = mustOpen(t, testOptions(d))
-	wantEntries(t, l.Group(1), run(1, 1, 4, 4000))
+	wantEntries(t, l.Group(1), makeEntries(1, 1, 4, 4000))
 }
 
 func TestFailuresPoison(t *testing.T) {
-	entries := run(1, 1, 1, 3000)
+	entries := makeEntries(1, 1, 1, 3000)
 	tests := map[string]struct {
 		fault func(*memdisk.FS)
 		write Write
 		want  string
 	}{
-		"sync fails":       {func(d *memdisk.FS) { d.FailSync(0) }, Write{Group: 1, Entries: run(1, 1, 1, 10)}, "input/output"},
-		"disk is full":     {func(d *memdisk.FS) { d.SetCapacity(5000) }, Write{Group: 1, Entries: run(2, 1, 1, 3000)}, "create log segment /data/wal/00000000000000000002.log of 4096 bytes"},
-		"gap":              {func(*memdisk.FS) {}, Write{Group: 1, Entries: run(3, 1, 1, 10)}, "are not contiguous"},
+		"sync fails":       {func(d *memdisk.FS) { d.FailSync(0) }, Write{Group: 1, Entries: makeEntries(1, 1, 1, 10)}, "input/output"},
+		"disk is full":     {func(d *memdisk.FS) { d.SetCapacity(5000) }, Write{Group: 1, Entries: makeEntries(2, 1, 1, 3000)}, "create log segment /data/wal/00000000000000000002.log of 4096 bytes"},
+		"gap":              {func(*memdisk.FS) {}, Write{Group: 1, Entries: makeEntries(3, 1, 1, 10)}, "are not contiguous"},
 		"not contiguous":   {func(*memdisk.FS) {}, Write{Group: 1, Entries: []*raftpb.Entry{entry(2, 1, ""), entry(4, 1, "")}}, "found entry 4 where entry 3 was expected"},
-		"before the first": {func(*memdisk.FS) {}, Write{Group: 1, Reset: &Position{5, 5}, Entries: run(5, 1, 1, 1)}, "are not contiguous"},
+		"before the first": {func(*memdisk.FS) {}, Write{Group: 1, Reset: &Position{5, 5}, Entries: makeEntries(5, 1, 1, 1)}, "are not contiguous"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -292,7 +292,7 @@ func TestFailuresPoison(t *testing.T) {
 			}
 			wantEntries(t, l.Group(1), entries)
 			d.SetCapacity(-1)
-			for _, again := range []error{l.Append([]Write{{Group: 1, Entries: run(2, 1, 1, 1)}}), l.Compact(1, 1), l.Close()} {
+			for _, again := range []error{l.Append([]Write{{Group: 1, Entries: makeEntries(2, 1, 1, 1)}}), l.Compact(1, 1), l.Close()} {
 				if !errors.Is(again, first) {
 					t.Fatalf("later: %v, want %v", again, first)
 				}
@@ -306,9 +306,9 @@ func TestFailuresPoison(t *testing.T) {
 func TestRecoveryWritesTheLastAppendAgain(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
-	must(t, l.Append([]Write{{Group: 1, Entries: run(1, 1, 1, 600)}}))
+	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(1, 1, 1, 600)}}))
 	d.FailSync(0)
-	if err := l.Append([]Write{{Group: 1, Entries: run(2, 1, 3, 600)}}); err == nil {
+	if err := l.Append([]Write{{Group: 1, Entries: makeEntries(2, 1, 3, 600)}}); err == nil {
 		t.Fatal("the sync did not fail")
 	}
 	l = mustOpen(t, testOptions(d))
@@ -320,16 +320,16 @@ func TestRecoveryWritesTheLastAppendAgain(t *testing.T) {
 	wantEntries(t, mustOpen(t, testOptions(d)).Group(1), want)
 }
 
-func TestReaderNoticesDamage(t *testing.T) {
+func TestReaderDetectsCorruption(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
-	must(t, l.Append([]Write{{Group: 1, Entries: run(1, 1, 1, 600)}}))
-	must(t, l.Append([]Write{{Group: 1, Entries: run(2, 1, 1, 1000)}})) // evicts entry 1
-	p := l.Group(1).positions[0]
-	must(t, d.FlipBit(p.seg.name, (p.offset+300)*8))
+	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(1, 1, 1, 600)}}))
+	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(2, 1, 1, 1000)}})) // evicts entry 1
+	p := l.Group(1).locations[0]
+	must(t, d.FlipBit(p.seg.path, (p.offset+300)*8))
 	_, err := l.Group(1).Entries(1, 2, 10)
 	wantCorrupt(t, err)
-	if !strings.Contains(err.Error(), fmt.Sprintf("%s: offset %d", p.seg.name, p.offset)) {
+	if !strings.Contains(err.Error(), fmt.Sprintf("%s: offset %d", p.seg.path, p.offset)) {
 		t.Fatalf("the error names no file and offset: %v", err)
 	}
 }
@@ -344,7 +344,7 @@ func TestConcurrentReaders(t *testing.T) {
 			}
 			l := mustOpen(t, o)
 			defer func() { must(t, l.Close()) }()
-			must(t, l.Append([]Write{{Group: 1, Entries: run(1, 1, 3, 100)}}))
+			must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(1, 1, 3, 100)}}))
 			stop := make(chan struct{})
 			var readers sync.WaitGroup
 			var reads atomic.Int64
@@ -354,7 +354,7 @@ func TestConcurrentReaders(t *testing.T) {
 			rng := rand.New(rand.NewPCG(2, 2))
 			for next := uint64(4); next < count || reads.Load() < 100 && !t.Failed(); {
 				n := 1 + rng.IntN(5)
-				must(t, l.Append([]Write{{Group: 1, HardState: hard(1, 1, next-1), Entries: run(next, 1, n, 100)}}))
+				must(t, l.Append([]Write{{Group: 1, HardState: hard(1, 1, next-1), Entries: makeEntries(next, 1, n, 100)}}))
 				next += uint64(n)
 				if next > 40 {
 					must(t, l.Compact(1, next-20-rng.Uint64N(20)))
@@ -383,7 +383,7 @@ func readUntil(t *testing.T, g *Group, stop chan struct{}, reads *atomic.Int64, 
 			t.Error(err)
 			return
 		}
-		if diff := sameEntries(entries, run(lo, 1, int(last+1-lo), 100)); diff != "" {
+		if diff := diffEntries(entries, makeEntries(lo, 1, int(last+1-lo), 100)); diff != "" {
 			t.Error(diff)
 			return
 		}

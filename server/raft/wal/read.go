@@ -20,14 +20,14 @@ const (
 // raft.ErrUnavailable if the range is not in the log, and an error that wraps ErrCorrupt if an entry on disk
 // is corrupt.
 func (g *Group) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
-	onDisk, cached, err := g.pick(lo, hi, maxBytes)
+	onDisk, cached, err := g.locateEntries(lo, hi, maxBytes)
 	if err != nil {
 		return nil, err
 	}
 	defer unpin(onDisk)
 	entries := make([]*raftpb.Entry, 0, len(onDisk)+len(cached))
 	for len(onDisk[len(entries):]) > 0 {
-		entries, err = readSome(entries, lo+uint64(len(entries)), onDisk[len(entries):])
+		entries, err = readCoalesced(entries, lo+uint64(len(entries)), onDisk[len(entries):])
 		if err != nil {
 			return nil, fmt.Errorf("read entry %d of group %d: %w", lo+uint64(len(entries)), g.id, err)
 		}
@@ -37,7 +37,7 @@ func (g *Group) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 
 // locateEntries selects the entries that fit into maxBytes, and possibly a few more. onDisk locates the first
 // of them, which must be read from disk and whose segments are pinned. cached holds the rest.
-func (g *Group) pick(lo, hi, maxBytes uint64) (onDisk []position, cached []*raftpb.Entry, err error) {
+func (g *Group) locateEntries(lo, hi, maxBytes uint64) (onDisk []entryLocation, cached []*raftpb.Entry, err error) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	switch {
@@ -47,14 +47,14 @@ func (g *Group) pick(lo, hi, maxBytes uint64) (onDisk []position, cached []*raft
 		return nil, nil, raft.ErrUnavailable
 	}
 	from := lo - g.compacted.Index - 1
-	positions := g.positions[from : from+g.countFitting(lo, hi, maxBytes)]
-	firstCached := uint64(len(g.positions) - len(g.cache))
-	end := from + uint64(len(positions))
+	locations := g.locations[from : from+g.countFitting(lo, hi, maxBytes)]
+	firstCached := uint64(len(g.locations) - len(g.cache))
+	end := from + uint64(len(locations))
 	if end > firstCached {
 		cached = g.cache[max(from, firstCached)-firstCached : end-firstCached]
 		cached = append([]*raftpb.Entry(nil), cached...)
 	}
-	onDisk = append([]position(nil), positions[:len(positions)-len(cached)]...)
+	onDisk = append([]entryLocation(nil), locations[:len(locations)-len(cached)]...)
 	pin(onDisk)
 	return onDisk, cached, nil
 }
@@ -63,8 +63,8 @@ func (g *Group) pick(lo, hi, maxBytes uint64) (onDisk []position, cached []*raft
 // entry is known only after reading it.
 func (g *Group) countFitting(lo, hi, maxBytes uint64) (n uint64) {
 	for size := uint64(0); lo+n < hi; n++ {
-		p := &g.positions[lo+n-g.compacted.Index-1]
-		size += sizeFloor(p.term, lo+n, int(p.length)-entryHeaderBytes)
+		p := &g.locations[lo+n-g.compacted.Index-1]
+		size += minEntrySize(p.term, lo+n, int(p.length)-entryHeaderBytes)
 		if size > maxBytes && n > 0 {
 			break
 		}
@@ -85,24 +85,24 @@ func limitSize(entries []*raftpb.Entry, maxBytes uint64) []*raftpb.Entry {
 
 // pin prevents the segments of the given entries from being recycled. The caller must hold the group's lock,
 // which guarantees that none has been reclaimed yet.
-func pin(positions []position) { eachSegment(positions, func(s *segment) { s.pins.Add(1) }) }
+func pin(locations []entryLocation) { eachSegment(locations, func(s *segment) { s.pins.Add(1) }) }
 
-func unpin(positions []position) { eachSegment(positions, func(s *segment) { s.pins.Add(-1) }) }
+func unpin(locations []entryLocation) { eachSegment(locations, func(s *segment) { s.pins.Add(-1) }) }
 
-func eachSegment(positions []position, fn func(*segment)) {
-	for i := range positions {
-		if i == 0 || positions[i].seg != positions[i-1].seg {
-			fn(positions[i].seg)
+func eachSegment(locations []entryLocation, fn func(*segment)) {
+	for i := range locations {
+		if i == 0 || locations[i].seg != locations[i-1].seg {
+			fn(locations[i].seg)
 		}
 	}
 }
 
 // readCoalesced reads the first of the given entries, and those that closely follow it, with one disk read.
-func readSome(dst []*raftpb.Entry, index uint64, positions []position) ([]*raftpb.Entry, error) {
-	first := positions[0]
+func readCoalesced(dst []*raftpb.Entry, index uint64, locations []entryLocation) ([]*raftpb.Entry, error) {
+	first := locations[0]
 	start, end, n := first.offset, first.end(), 1
-	for n < len(positions) {
-		p := positions[n]
+	for n < len(locations) {
+		p := locations[n]
 		if p.seg != first.seg || p.offset < end || p.offset-end > readGapBytes || p.end()-start > readWindowBytes {
 			break
 		}
@@ -111,9 +111,9 @@ func readSome(dst []*raftpb.Entry, index uint64, positions []position) ([]*raftp
 	}
 	b := make([]byte, end-start)
 	if _, err := first.seg.file.ReadAt(b, start); err != nil {
-		return dst, fmt.Errorf("%s: offset %d: %w", first.seg.name, start, err)
+		return dst, fmt.Errorf("%s: offset %d: %w", first.seg.path, start, err)
 	}
-	for i, p := range positions[:n] {
+	for i, p := range locations[:n] {
 		e, err := verifyEntry(b[p.offset-start:p.end()-start], p, index+uint64(i))
 		if err != nil {
 			return dst, err
@@ -123,12 +123,12 @@ func readSome(dst []*raftpb.Entry, index uint64, positions []position) ([]*raftp
 	return dst, nil
 }
 
-func (p place) end() int64 { return p.offset + int64(p.length) }
+func (p extent) end() int64 { return p.offset + int64(p.length) }
 
-func verifyEntry(b []byte, p position, index uint64) (*raftpb.Entry, error) {
+func verifyEntry(b []byte, p entryLocation, index uint64) (*raftpb.Entry, error) {
 	d := decoder{rest: b[:len(b):len(b)]}
-	if e := d.entry(index); crc32.Checksum(b, castagnoli) == p.crc && !d.bad && len(d.rest) == 0 {
+	if e := d.entry(index); crc32.Checksum(b, castagnoli) == p.crc && !d.malformed && len(d.rest) == 0 {
 		return e, nil
 	}
-	return nil, fmt.Errorf("%s: offset %d: %w: entry %d has a wrong checksum or is malformed", p.seg.name, p.offset, ErrCorrupt, index)
+	return nil, fmt.Errorf("%s: offset %d: %w: entry %d has a wrong checksum or is malformed", p.seg.path, p.offset, ErrCorrupt, index)
 }

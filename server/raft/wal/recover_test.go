@@ -12,7 +12,7 @@ import (
 )
 
 // appendLocation is the location of an append that a test has written.
-type appended struct {
+type appendLocation struct {
 	seg        string
 	start, end int64
 	records    []int64 // offsets
@@ -20,24 +20,24 @@ type appended struct {
 
 // writeLog creates a log of count appends, each with entries for groups 1 and 2, and leaves it as a killed
 // process would.
-func writeLog(t testing.TB, d disk.FS, count int) []appended {
+func writeLog(t testing.TB, d disk.FS, count int) []appendLocation {
 	t.Helper()
 	l := mustOpen(t, testOptions(d))
-	var all []appended
+	var all []appendLocation
 	for i := range uint64(count) {
 		must(t, l.Append([]Write{
-			{Group: 1, HardState: hard(1, 1, i), Entries: run(i+1, 1, 1, 300)},
-			{Group: 2, Entries: run(2*i+1, 1, 2, 100)},
+			{Group: 1, HardState: hard(1, 1, i), Entries: makeEntries(i+1, 1, 1, 300)},
+			{Group: 2, Entries: makeEntries(2*i+1, 1, 2, 100)},
 		}))
-		one, two := l.Group(1).positions[i], l.Group(2).positions[2*i]
-		first := one.offset - runHeaderBytes - hardStateBytes - recordHeaderBytes
-		all = append(all, appended{one.seg.name, first, l.tail().end, []int64{first, two.offset - runHeaderBytes - recordHeaderBytes}})
+		one, two := l.Group(1).locations[i], l.Group(2).locations[2*i]
+		first := one.offset - entriesHeaderBytes - hardStateBytes - recordHeaderBytes
+		all = append(all, appendLocation{one.seg.path, first, l.tail().end, []int64{first, two.offset - entriesHeaderBytes - recordHeaderBytes}})
 	}
 	return all
 }
 
 // removeMark erases the mark after the last append, as a power failure can.
-func removeMark(t *testing.T, d *memdisk.FS, last appended) {
+func removeMark(t *testing.T, d *memdisk.FS, last appendLocation) {
 	t.Helper()
 	overwrite(t, d, last.seg, last.end, make([]byte, recordHeaderBytes))
 }
@@ -45,62 +45,62 @@ func removeMark(t *testing.T, d *memdisk.FS, last appended) {
 func TestRecovery(t *testing.T) {
 	const count = 14 // two segments and a part of the third
 	type testCase struct {
-		damage func(t *testing.T, d *memdisk.FS, a []appended)
+		damage func(t *testing.T, d *memdisk.FS, a []appendLocation)
 		lost   int    // the number of appends that recovery drops
 		want   string // a substring of the error, which wraps ErrCorrupt; empty for success
 	}
 	last := count - 1
-	flipAt := func(d *memdisk.FS, a appended, offset int64) error { return d.FlipBit(a.seg, offset*8) }
+	flipAt := func(d *memdisk.FS, a appendLocation, offset int64) error { return d.FlipBit(a.seg, offset*8) }
 	tests := map[string]testCase{
-		"intact": {damage: func(*testing.T, *memdisk.FS, []appended) {}},
+		"intact": {damage: func(*testing.T, *memdisk.FS, []appendLocation) {}},
 		"last append's last record torn": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) {
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) {
 				removeMark(t, d, a[last])
 				must(t, flipAt(d, a[last], a[last].end-20))
 			}, lost: 1},
 		"last append damaged after a kill": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) {
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) {
 				must(t, flipAt(d, a[last], a[last].end-20))
 			}, want: "0003.log: offset"},
 		"length of the last append damaged after a kill": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) {
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) {
 				must(t, flipAt(d, a[last], a[last].records[1]+6))
 			}, want: "0003.log: offset"},
 		"the mark behind the last append damaged": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) {
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) {
 				must(t, flipAt(d, a[last], a[last].end+10))
 			}},
 		"last append's first record torn, its second whole": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) {
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) {
 				removeMark(t, d, a[last])
 				must(t, flipAt(d, a[last], a[last].records[0]+50))
 			}, lost: 1},
 		"last append is zeros": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) {
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) {
 				removeMark(t, d, a[last])
 				overwrite(t, d, a[last].seg, a[last].start, make([]byte, a[last].end-a[last].start))
 			}, lost: 1},
 		"garbage behind the last append": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) {
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) {
 				overwrite(t, d, a[last].seg, a[last].end, []byte(strings.Repeat("garbage!", 20)))
 			}},
 		"file ends behind the last append": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) { truncate(t, d, a[last].seg, a[last].end) }},
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) { truncate(t, d, a[last].seg, a[last].end) }},
 		"file ends within the last append": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) { truncate(t, d, a[last].seg, a[last].end-40) }, lost: 1},
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) { truncate(t, d, a[last].seg, a[last].end-40) }, lost: 1},
 		"append before the last damaged": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) {
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) {
 				must(t, flipAt(d, a[last-1], a[last-1].end-20))
 			}, want: "0003.log: offset"},
 		"append before the last is zeros": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) {
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) {
 				overwrite(t, d, a[last-1].seg, a[last-1].start, make([]byte, a[last-1].end-a[last-1].start))
 			}, want: "0003.log: offset"},
 		"first segment damaged": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) { must(t, flipAt(d, a[1], a[1].start+30)) },
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) { must(t, flipAt(d, a[1], a[1].start+30)) },
 			want:   "0001.log: offset"},
 		"first segment's last append damaged": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) {
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) {
 				for i := range a {
 					if a[i+1].seg != a[i].seg {
 						must(t, flipAt(d, a[i], a[i].end-30))
@@ -109,27 +109,27 @@ func TestRecovery(t *testing.T) {
 				}
 			}, want: "0001.log: offset"},
 		"header damaged": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) { must(t, flipAt(d, a[last], 33)) },
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) { must(t, flipAt(d, a[last], 33)) },
 			want:   "0003.log: offset 0"},
 		"header cut": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) { truncate(t, d, a[last].seg, 0) },
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) { truncate(t, d, a[last].seg, 0) },
 			want:   "0003.log: offset 0"},
 		"middle segment missing": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) {
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) {
 				must(t, d.Remove(filepath.Join(testDir, segmentName(2))))
 			},
 			want: "0002.log: offset 0"},
 		"first segment missing": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) { must(t, d.Remove(a[0].seg)) },
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) { must(t, d.Remove(a[0].seg)) },
 			want:   "0002.log: offset 64"},
 		"segments swapped": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) {
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) {
 				must(t, d.Rename(a[0].seg, filepath.Join(testDir, "x")))
 				must(t, d.Rename(a[last].seg, a[0].seg))
 				must(t, d.Rename(filepath.Join(testDir, "x"), a[last].seg))
 			}, want: "0001.log: offset 0"},
 		"foreign files": {
-			damage: func(t *testing.T, d *memdisk.FS, a []appended) {
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) {
 				for _, name := range []string{"LOCK", "1.log", "00000000000000000009.log.bak", sparePrefix + "x"} {
 					_, err := d.Create(filepath.Join(testDir, name))
 					must(t, err)
@@ -170,13 +170,13 @@ func TestRecovery(t *testing.T) {
 func checkWritable(t *testing.T, d *memdisk.FS, l *Log, count int) {
 	t.Helper()
 	n := uint64(count)
-	wantEntries(t, l.Group(1), run(1, 1, count, 300))
-	wantEntries(t, l.Group(2), run(1, 1, 2*count, 100))
-	must(t, l.Append([]Write{{Group: 1, Entries: run(n+1, 2, 1, 30)}}))
+	wantEntries(t, l.Group(1), makeEntries(1, 1, count, 300))
+	wantEntries(t, l.Group(2), makeEntries(1, 1, 2*count, 100))
+	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(n+1, 2, 1, 30)}}))
 	d.Crash()
 	l = mustOpen(t, testOptions(d))
-	wantEntries(t, l.Group(1), append(run(1, 1, count, 300), run(n+1, 2, 1, 30)...))
-	wantEntries(t, l.Group(2), run(1, 1, 2*count, 100))
+	wantEntries(t, l.Group(1), append(makeEntries(1, 1, count, 300), makeEntries(n+1, 2, 1, 30)...))
+	wantEntries(t, l.Group(2), makeEntries(1, 1, 2*count, 100))
 }
 
 // The remains of a torn append must not complete the append that overwrites it, even if both have records of
@@ -192,9 +192,9 @@ func TestTornAppendDoesNotMixWithTheNext(t *testing.T) {
 	_, err := l.tail().file.ReadAt(b, torn.records[1])
 	must(t, err)
 	if h, ok := decodeRecordHeader(b); ok {
-		t.Fatalf("a record of the torn append %d is left where the next one goes", h.number)
+		t.Fatalf("a record of the torn append %d is left where the next one goes", h.appendNumber)
 	}
-	wantEntries(t, l.Group(2), run(1, 1, 4, 100))
+	wantEntries(t, l.Group(2), makeEntries(1, 1, 4, 100))
 }
 
 // A recycled file is full of formerly valid records, at the offsets where new records are expected.
@@ -203,7 +203,7 @@ func TestStaleRecordsNeverReplay(t *testing.T) {
 	l := mustOpen(t, testOptions(d))
 	next := uint64(1)
 	add := func() {
-		must(t, l.Append([]Write{{Group: 1, Entries: run(next, 1, 1, 400)}}))
+		must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(next, 1, 1, 400)}}))
 		next++
 	}
 	for l.tail().seq < 8 {
@@ -248,9 +248,9 @@ func TestForeignRecordsNeverReplay(t *testing.T) {
 			writeLog(t, d, 3)
 			l := mustOpen(t, testOptions(d))
 			s := l.tail()
-			c := change{kind: recordEntries, group: 1, entries: run(4, 1, 1, 10)}
-			epoch := epochOf(l.salt, s.seq+tt.seqOff)
-			overwrite(t, d, s.name, s.end, appendRecord(nil, s.end, epochCRC(epoch), l.nextAppend+tt.numberOff, true, &c))
+			c := record{kind: recordEntries, group: 1, entries: makeEntries(4, 1, 1, 10)}
+			epoch := segmentEpoch(l.salt, s.seq+tt.seqOff)
+			overwrite(t, d, s.path, s.end, appendRecord(nil, s.end, epochCRC(epoch), l.nextAppend+tt.numberOff, true, &c))
 			l = mustOpen(t, testOptions(d))
 			if got := l.Group(1).LastIndex() == 4; got != tt.replayed {
 				t.Fatalf("replayed: %v, want %v", got, tt.replayed)
@@ -272,13 +272,13 @@ func TestGolden(t *testing.T) {
 	o.Dir = copied
 	l := mustOpen(t, o)
 	one, two := mustContent(t, l.Group(1)), mustContent(t, l.Group(2))
-	if diff := sameEntries(one.entries, append(run(5, 2, 4, 200), run(9, 3, 12, 200)...)); diff != "" {
+	if diff := diffEntries(one.entries, append(makeEntries(5, 2, 4, 200), makeEntries(9, 3, 12, 200)...)); diff != "" {
 		t.Error("group 1:", diff)
 	}
 	if one.compacted != (Position{4, 1}) || one.hard != (hardState{3, 2, 20}) {
 		t.Errorf("group 1: %+v, %+v", one.compacted, one.hard)
 	}
-	if diff := sameEntries(two.entries, run(11, 4, 1, 0)); diff != "" || two.compacted != (Position{10, 4}) || two.hard != (hardState{}) {
+	if diff := diffEntries(two.entries, makeEntries(11, 4, 1, 0)); diff != "" || two.compacted != (Position{10, 4}) || two.hard != (hardState{}) {
 		t.Errorf("group 2: %+v, %+v, %s", two.compacted, two.hard, diff)
 	}
 	must(t, l.Close())
@@ -290,11 +290,11 @@ func writeGolden(t *testing.T, dir string) {
 	o := testOptions(disk.OS())
 	o.Dir = dir
 	l := mustOpen(t, o)
-	must(t, l.Append([]Write{{Group: 1, HardState: hard(1, 0, 0), Entries: run(1, 1, 6, 200)}, {Group: 2, Entries: run(1, 1, 1, 9)}}))
-	must(t, l.Append([]Write{{Group: 1, HardState: hard(2, 1, 4), Entries: run(5, 2, 4, 200)}}))
-	must(t, l.Append([]Write{{Group: 2, Reset: &Position{10, 4}, Entries: run(11, 4, 1, 0)}, {Group: 1, HardState: hard(3, 2, 4)}}))
+	must(t, l.Append([]Write{{Group: 1, HardState: hard(1, 0, 0), Entries: makeEntries(1, 1, 6, 200)}, {Group: 2, Entries: makeEntries(1, 1, 1, 9)}}))
+	must(t, l.Append([]Write{{Group: 1, HardState: hard(2, 1, 4), Entries: makeEntries(5, 2, 4, 200)}}))
+	must(t, l.Append([]Write{{Group: 2, Reset: &Position{10, 4}, Entries: makeEntries(11, 4, 1, 0)}, {Group: 1, HardState: hard(3, 2, 4)}}))
 	must(t, l.Compact(1, 4))
-	must(t, l.Append([]Write{{Group: 1, Entries: run(9, 3, 12, 200)}}))
+	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(9, 3, 12, 200)}}))
 	must(t, l.Append([]Write{{Group: 1, HardState: hard(3, 2, 20)}}))
 	must(t, l.Close())
 }
@@ -302,10 +302,10 @@ func writeGolden(t *testing.T, dir string) {
 func TestUnknownFormat(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
-	b := segmentHeader{seq: 1, epoch: epochOf(l.salt, 1), firstAppend: 1}.encode()
+	b := segmentHeader{seq: 1, epoch: segmentEpoch(l.salt, 1), firstAppend: 1}.encode()
 	b[8] = formatVersion + 1
-	resum(b)
-	overwrite(t, d, l.tail().name, 0, b)
+	fixHeaderChecksum(b)
+	overwrite(t, d, l.tail().path, 0, b)
 	if _, err := Open(testOptions(d)); err == nil || !strings.Contains(err.Error(), "format 2 is not supported") {
 		t.Fatalf("error %v", err)
 	}

@@ -11,39 +11,39 @@ import (
 
 // replayer applies one segment's appends to the log that is being opened.
 type replayer struct {
-	log *Log
-	seg *segment
-	win window
+	log    *Log
+	seg    *segment
+	reader readAheadBuffer
 	// invalidOffset is the offset of the first missing or invalid record after the complete appends. It is at
 	// least seg.end, where the incomplete append starts.
-	badAt int64
+	invalidOffset int64
 	// lastAppendOffset is the offset of the last complete append, or seg.end if there is none.
-	lastAt int64
+	lastAppendOffset int64
 	// endsWithMark is set if the last complete append is a mark.
 	endsWithMark bool
-	pending      []change // the records of the append that is being read
+	pending      []record // the records of the append that is being read
 }
 
 // replay applies all complete appends, and sets seg.end to the end of the last one.
 func (r *replayer) replay() error {
-	r.lastAt = r.seg.end
+	r.lastAppendOffset = r.seg.end
 	for {
-		end, whole, err := r.readAppend()
-		if err != nil || !whole {
+		end, complete, err := r.readAppend()
+		if err != nil || !complete {
 			return err
 		}
 		for i := range r.pending {
 			if err := r.apply(&r.pending[i]); err != nil {
-				return corrupt(r.seg.name, r.seg.end, "append %d, group %d: %v", r.log.nextAppend, r.pending[i].group, err)
+				return corruptionError(r.seg.path, r.seg.end, "append %d, group %d: %v", r.log.nextAppend, r.pending[i].group, err)
 			}
 		}
 		r.endsWithMark = len(r.pending) == 1 && r.pending[0].kind == recordMark
-		r.lastAt, r.seg.end = r.seg.end, end
+		r.lastAppendOffset, r.seg.end = r.seg.end, end
 		r.log.nextAppend++
 	}
 }
 
-func (r *replayer) apply(c *change) error {
+func (r *replayer) apply(c *record) error {
 	if c.kind == recordMark {
 		return nil
 	}
@@ -51,25 +51,25 @@ func (r *replayer) apply(c *change) error {
 	if err := g.recorded.apply(c); err != nil {
 		return err
 	}
-	return g.publish(c, r.seg, r.log.o.CacheBytes)
+	return g.publish(c, r.seg, r.log.opts.CacheBytes)
 }
 
 // readAppend reads the records of the next append into pending. complete is false if one of them is missing
 // or corrupt, and invalidOffset is then set to its offset.
-func (r *replayer) readAppend() (end int64, whole bool, err error) {
+func (r *replayer) readAppend() (end int64, complete bool, err error) {
 	r.pending = r.pending[:0]
 	for at := r.seg.end; ; {
-		h, payload, ok, err := r.record(at, r.log.nextAppend, r.log.nextAppend)
+		h, payload, ok, err := r.readRecord(at, r.log.nextAppend, r.log.nextAppend)
 		if err != nil {
 			return 0, false, err
 		}
 		if !ok {
-			r.badAt = at
+			r.invalidOffset = at
 			return 0, false, nil
 		}
 		c, err := decodePayload(h, bytes.Clone(payload), at+recordHeaderBytes)
 		if err != nil {
-			return 0, false, corrupt(r.seg.name, at, "%v", err)
+			return 0, false, corruptionError(r.seg.path, at, "%v", err)
 		}
 		r.pending = append(r.pending, c)
 		at += h.sizeBytes()
@@ -81,24 +81,24 @@ func (r *replayer) readAppend() (end int64, whole bool, err error) {
 
 // readRecord reads the record at an offset. ok is false unless there is a valid record with an append number
 // between lowest and highest. The payload is valid until the next call.
-func (r *replayer) record(at int64, lowest, highest uint64) (h recordHeader, payload []byte, ok bool, err error) {
-	room := r.seg.sizeBytes - at - recordHeaderBytes
-	if room < 0 {
+func (r *replayer) readRecord(at int64, lowest, highest uint64) (h recordHeader, payload []byte, ok bool, err error) {
+	maxPayload := r.seg.sizeBytes - at - recordHeaderBytes
+	if maxPayload < 0 {
 		return h, nil, false, nil
 	}
-	b, err := r.win.bytes(at, recordHeaderBytes)
+	b, err := r.reader.bytes(at, recordHeaderBytes)
 	if err != nil {
 		return h, nil, false, err
 	}
 	h, ok = decodeRecordHeader(b)
-	if !ok || h.number < lowest || h.number > highest || int64(h.length) > room {
+	if !ok || h.appendNumber < lowest || h.appendNumber > highest || int64(h.length) > maxPayload {
 		return h, nil, false, nil
 	}
-	b, err = r.win.bytes(at, recordHeaderBytes+int(h.length))
+	b, err = r.reader.bytes(at, recordHeaderBytes+int(h.length))
 	if err != nil {
 		return h, nil, false, err
 	}
-	ok = crc32.Update(r.seg.epochSum, castagnoli, b[4:]) == h.crc
+	ok = crc32.Update(r.seg.checksumSeed, castagnoli, b[4:]) == h.crc
 	return h, b[recordHeaderBytes:], ok, nil
 }
 
@@ -106,48 +106,48 @@ func (r *replayer) record(at int64, lowest, highest uint64) (h recordHeader, pay
 // with zeros, and returns an error for a corrupt one.
 func (r *replayer) cutTornTail() error {
 	torn := r.log.nextAppend
-	if err := r.noteTornTail(torn); err != nil {
+	if err := r.recordTornTail(torn); err != nil {
 		return err
 	}
 	// The segment cannot hold an append with a higher number.
 	highest := torn + uint64(r.seg.sizeBytes/recordHeaderBytes)
-	remainsEnd := r.seg.end
+	tornEnd := r.seg.end
 	for at := r.seg.end; ; at += recordAlignBytes {
 		var err error
 		if at, err = r.nextCandidate(at, torn, highest); err != nil {
 			return err
 		}
 		if at < 0 {
-			return r.zero(r.seg.end, min(remainsEnd, r.seg.sizeBytes))
+			return r.zero(r.seg.end, min(tornEnd, r.seg.sizeBytes))
 		}
-		h, _, ok, err := r.record(at, torn, highest)
+		h, _, ok, err := r.readRecord(at, torn, highest)
 		if err != nil {
 			return err
 		}
 		if !ok {
 			continue
 		}
-		if h.number > torn {
-			return corrupt(r.seg.name, r.badAt, "append %d is corrupt: it must have been synced, because append %d follows it at offset %d", torn, h.number, at)
+		if h.appendNumber > torn {
+			return corruptionError(r.seg.path, r.invalidOffset, "append %d is corrupt: it must have been synced, because append %d follows it at offset %d", torn, h.appendNumber, at)
 		}
-		remainsEnd = max(remainsEnd, at+h.sizeBytes())
+		tornEnd = max(tornEnd, at+h.sizeBytes())
 	}
 }
 
 // recordTornTail records the position of a torn append, provided that part of it was demonstrably written: a
 // valid record, or the header of an invalid one.
-func (r *replayer) noteTornTail(torn uint64) error {
-	begun := r.badAt > r.seg.end
-	if !begun && r.badAt+recordHeaderBytes <= r.seg.sizeBytes {
-		b, err := r.win.bytes(r.badAt, recordHeaderBytes)
+func (r *replayer) recordTornTail(torn uint64) error {
+	started := r.invalidOffset > r.seg.end
+	if !started && r.invalidOffset+recordHeaderBytes <= r.seg.sizeBytes {
+		b, err := r.reader.bytes(r.invalidOffset, recordHeaderBytes)
 		if err != nil {
 			return err
 		}
 		h, ok := decodeRecordHeader(b)
-		begun = ok && h.number == torn
+		started = ok && h.appendNumber == torn
 	}
-	if begun {
-		r.log.torn = TornTail{File: r.seg.name, Offset: r.seg.end}
+	if started {
+		r.log.torn = TornTail{File: r.seg.path, Offset: r.seg.end}
 	}
 	return nil
 }
@@ -157,7 +157,7 @@ func (r *replayer) noteTornTail(torn uint64) error {
 // of stale bytes at every startup.
 func (r *replayer) nextCandidate(at int64, lowest, highest uint64) (int64, error) {
 	for at+recordHeaderBytes <= r.seg.sizeBytes {
-		b, err := r.win.rest(at)
+		b, err := r.reader.buffered(at)
 		if err != nil {
 			return 0, err
 		}
@@ -175,10 +175,10 @@ func (r *replayer) zero(from, to int64) error {
 	if from == to {
 		return nil
 	}
-	r.log.o.Logger.Warn("raft log: removed a torn write at the end of the WAL; it was never acknowledged, so no data is lost", "segment", r.seg.name, "offset", from, "size_bytes", to-from)
+	r.log.opts.Logger.Warn("raft log: removed a torn write at the end of the WAL; it was never acknowledged, so no data is lost", "segment", r.seg.path, "offset", from, "size_bytes", to-from)
 	for at := from; at < to; at += zeroBytes {
 		if _, err := r.seg.file.WriteAt(zeros[:min(zeroBytes, to-at)], at); err != nil {
-			return fmt.Errorf("remove a torn write from %s: %w", r.seg.name, err)
+			return fmt.Errorf("remove a torn write from %s: %w", r.seg.path, err)
 		}
 	}
 	return nil
@@ -187,25 +187,25 @@ func (r *replayer) zero(from, to int64) error {
 // resyncLastAppend makes the recovered appends durable. It rewrites the last one first: if the previous
 // process exited because its fsync failed, the append is in the page cache but not on disk, and another fsync
 // alone would not write it.
-func (r *replayer) syncAgain() error {
-	b, err := r.win.bytes(r.lastAt, int(r.seg.end-r.lastAt))
+func (r *replayer) resyncLastAppend() error {
+	b, err := r.reader.bytes(r.lastAppendOffset, int(r.seg.end-r.lastAppendOffset))
 	if err != nil {
 		return err
 	}
-	if _, err := r.seg.file.WriteAt(b, r.lastAt); err != nil {
-		return fmt.Errorf("write %s at offset %d: %w", r.seg.name, r.lastAt, err)
+	if _, err := r.seg.file.WriteAt(b, r.lastAppendOffset); err != nil {
+		return fmt.Errorf("write %s at offset %d: %w", r.seg.path, r.lastAppendOffset, err)
 	}
 	if err := r.seg.file.Sync(); err != nil {
-		return fmt.Errorf("sync %s: %w", r.seg.name, err)
+		return fmt.Errorf("sync %s: %w", r.seg.path, err)
 	}
 	return nil
 }
 
 // readAheadBytes is how much of a segment is read at once during recovery.
-const windowBytes = 1 << 20
+const readAheadBytes = 1 << 20
 
 // readAheadBuffer reads a file sequentially with few system calls.
-type window struct {
+type readAheadBuffer struct {
 	file      disk.File
 	sizeBytes int64
 	start     int64
@@ -214,7 +214,7 @@ type window struct {
 
 // buffered returns the buffered bytes from offset at. They include at least a record header, so the file must
 // be long enough for one.
-func (w *window) rest(at int64) ([]byte, error) {
+func (w *readAheadBuffer) buffered(at int64) ([]byte, error) {
 	if _, err := w.bytes(at, recordHeaderBytes); err != nil {
 		return nil, err
 	}
@@ -222,12 +222,12 @@ func (w *window) rest(at int64) ([]byte, error) {
 }
 
 // bytes returns n bytes at offset at, which must be within the file. They are valid until the next call.
-func (w *window) bytes(at int64, n int) ([]byte, error) {
+func (w *readAheadBuffer) bytes(at int64, n int) ([]byte, error) {
 	if n == 0 {
 		return nil, nil
 	}
 	if at < w.start || at+int64(n) > w.start+int64(len(w.buf)) {
-		length := min(max(int64(n), windowBytes), w.sizeBytes-at)
+		length := min(max(int64(n), readAheadBytes), w.sizeBytes-at)
 		if int64(cap(w.buf)) < length {
 			w.buf = make([]byte, length)
 		}

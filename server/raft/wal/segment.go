@@ -20,7 +20,7 @@ const (
 	maxSpares = 2
 	// PinsSegments is true for a group that needs at least minPinnedSegments old segments, although its
 	// entries fill less than 1/pinnedFillDivisor of its fair share of them.
-	heldSegments, heldShare = 2, 4
+	minPinnedSegments, pinnedFillDivisor = 2, 4
 	// growStepBytes is how far ahead of the records a new file is zero-filled. With larger steps, fewer syncs
 	// have to allocate blocks. With smaller steps, those syncs and the first startup write less.
 	growStepBytes = 1 << 20
@@ -31,10 +31,10 @@ var zeros [zeroBytes]byte
 
 // segment is a live file of the WAL.
 type segment struct {
-	seq      uint64
-	name     string // the file's path
-	file     disk.File
-	epochSum uint32 // epochCRC of the segment's epoch
+	seq          uint64
+	path         string // the file's path
+	file         disk.File
+	checksumSeed uint32 // epochCRC of the segment's epoch
 	// end is the offset of the next record; the bytes from there to sizeBytes are meaningless. Both fields
 	// are owned by the goroutine that runs Append.
 	end, sizeBytes int64
@@ -59,9 +59,9 @@ func parseSegmentName(name string) (seq uint64, ok bool) {
 // newSegment creates segment seq from a spare file or a new one. Its header and name are durable on return,
 // before any record is written.
 func (l *Log) newSegment(seq, firstAppend uint64) (*segment, error) {
-	s := &segment{seq: seq, name: l.path(segmentName(seq)), end: segmentHeaderBytes}
+	s := &segment{seq: seq, path: l.path(segmentName(seq)), end: segmentHeaderBytes}
 	if err := l.buildSegment(s, firstAppend); err != nil {
-		err = fmt.Errorf("create log segment %s of %d bytes: %w", s.name, l.o.SegmentSizeBytes, err)
+		err = fmt.Errorf("create log segment %s of %d bytes: %w", s.path, l.opts.SegmentSizeBytes, err)
 		if s.file != nil {
 			err = errors.Join(err, s.file.Close())
 		}
@@ -79,30 +79,30 @@ func (l *Log) buildSegment(s *segment, firstAppend uint64) error {
 	if err := l.grow(s, segmentHeaderBytes); err != nil {
 		return err
 	}
-	h := segmentHeader{seq: s.seq, epoch: epochOf(l.salt, s.seq), firstAppend: firstAppend}
-	s.epochSum = epochCRC(h.epoch)
+	h := segmentHeader{seq: s.seq, epoch: segmentEpoch(l.salt, s.seq), firstAppend: firstAppend}
+	s.checksumSeed = epochCRC(h.epoch)
 	if _, err := s.file.WriteAt(h.encode(), 0); err != nil {
 		return err
 	}
 	if err := s.file.Sync(); err != nil {
 		return err
 	}
-	if err := l.o.FS.Rename(spare, s.name); err != nil {
+	if err := l.opts.FS.Rename(spare, s.path); err != nil {
 		return err
 	}
-	return l.o.FS.SyncDir(l.o.Dir)
+	return l.opts.FS.SyncDir(l.opts.Dir)
 }
 
 // openSpare opens a spare file for s, or creates a new file with a spare's name.
 func (l *Log) openSpare(s *segment) (name string, err error) {
 	if len(l.spares) == 0 {
 		name = l.path(spareName(s.seq))
-		s.file, err = l.o.FS.Create(name)
+		s.file, err = l.opts.FS.Create(name)
 		return name, err
 	}
 	name = l.spares[0]
 	l.spares = l.spares[1:]
-	if s.file, err = l.o.FS.Open(name); err != nil {
+	if s.file, err = l.opts.FS.Open(name); err != nil {
 		return name, err
 	}
 	s.sizeBytes, err = s.file.SizeBytes()
@@ -115,11 +115,11 @@ func (l *Log) grow(s *segment, end int64) error {
 	if end <= s.sizeBytes {
 		return nil
 	}
-	target := max(end, min(end+growStepBytes, l.o.SegmentSizeBytes))
+	target := max(end, min(end+growStepBytes, l.opts.SegmentSizeBytes))
 	for s.sizeBytes < target {
 		n := min(target-s.sizeBytes, zeroBytes)
 		if _, err := s.file.WriteAt(zeros[:n], s.sizeBytes); err != nil {
-			return fmt.Errorf("grow log segment %s to %d bytes: %w", s.name, target, err)
+			return fmt.Errorf("grow log segment %s to %d bytes: %w", s.path, target, err)
 		}
 		s.sizeBytes += n
 	}
@@ -129,9 +129,9 @@ func (l *Log) grow(s *segment, end int64) error {
 // reclaim frees the oldest segments, as long as no group needs them and no reader has pinned them. It makes
 // each removal durable before the next one, so that a crash never leaves a gap between segments.
 func (l *Log) reclaim() error {
-	keepFrom := l.oldestNeeded()
+	firstSegment := l.oldestNeeded()
 	l.mayReclaim = false
-	for l.segments[0].seq < keepFrom {
+	for l.segments[0].seq < firstSegment {
 		s := l.segments[0]
 		if s.pins.Load() != 0 {
 			l.mayReclaim = true // retry at the next Append
@@ -139,8 +139,8 @@ func (l *Log) reclaim() error {
 		}
 		l.segments = l.segments[1:]
 		l.sizeBytes.Add(-s.sizeBytes)
-		if err := l.retire(s); err != nil {
-			return fmt.Errorf("recycle log segment %s: %w", s.name, err)
+		if err := l.recycle(s); err != nil {
+			return fmt.Errorf("recycle log segment %s: %w", s.path, err)
 		}
 	}
 	return nil
@@ -151,37 +151,37 @@ func (l *Log) oldestNeeded() uint64 {
 	groups, last := l.sortedGroups(), l.tail().seq
 	oldest := last
 	for _, g := range groups {
-		kept := uint64(0)
-		if g.keepFrom != 0 {
-			oldest, kept = min(oldest, g.keepFrom), last-g.keepFrom
+		pinned := uint64(0)
+		if g.firstSegment != 0 {
+			oldest, pinned = min(oldest, g.firstSegment), last-g.firstSegment
 		}
-		few := g.BytesSince(0) < int64(kept)*l.o.SegmentSizeBytes/int64(heldShare*len(groups))
-		g.holdsLog.Store(kept >= heldSegments && few)
+		sparse := g.BytesSince(0) < int64(pinned)*l.opts.SegmentSizeBytes/int64(pinnedFillDivisor*len(groups))
+		g.pinsSegments.Store(pinned >= minPinnedSegments && sparse)
 	}
 	return oldest
 }
 
 // PinsSegments reports whether a few entries of this group keep several old segments from being reclaimed.
 // They should be compacted if no follower needs them.
-func (g *Group) HoldsLog() bool { return g.holdsLog.Load() }
+func (g *Group) PinsSegments() bool { return g.pinsSegments.Load() }
 
 // recycle turns a segment into a spare, or removes it.
-func (l *Log) retire(s *segment) error {
+func (l *Log) recycle(s *segment) error {
 	if err := s.file.Close(); err != nil {
 		return err
 	}
-	if len(l.spares) >= maxSpares || s.sizeBytes > l.o.SegmentSizeBytes {
-		if err := l.o.FS.Remove(s.name); err != nil {
+	if len(l.spares) >= maxSpares || s.sizeBytes > l.opts.SegmentSizeBytes {
+		if err := l.opts.FS.Remove(s.path); err != nil {
 			return err
 		}
-		return l.o.FS.SyncDir(l.o.Dir)
+		return l.opts.FS.SyncDir(l.opts.Dir)
 	}
 	spare := l.path(spareName(s.seq))
-	if err := l.o.FS.Rename(s.name, spare); err != nil {
+	if err := l.opts.FS.Rename(s.path, spare); err != nil {
 		return err
 	}
 	l.spares = append(l.spares, spare)
-	return l.o.FS.SyncDir(l.o.Dir)
+	return l.opts.FS.SyncDir(l.opts.Dir)
 }
 
-func (l *Log) path(base string) string { return filepath.Join(l.o.Dir, base) }
+func (l *Log) path(base string) string { return filepath.Join(l.opts.Dir, base) }

@@ -4,31 +4,31 @@ import "sync"
 
 // groupCommit lets several goroutines append concurrently. Appends that arrive while another is in progress
 // are batched into one append with one fsync.
-type sharing struct {
+type groupCommit struct {
 	mu sync.Mutex
 	// busy is set while an append is in progress.
 	busy bool
 	// next collects the appends that are waiting for the current one, and is nil if there are none.
-	next *sharedAppend
+	next *appendBatch
 }
 
 // appendBatch is the combined append of several callers. The first caller performs it for all.
-type sharedAppend struct {
+type appendBatch struct {
 	writes []Write
 	// start is closed when the batch may be written, and done when it has completed with err.
-	turn, done chan struct{}
-	err        error
+	start, done chan struct{}
+	err         error
 }
 
 // Append makes all writes durable with one write and one fsync. They are visible to readers once it returns
 // nil. After an error the log is unusable. Appends for the same group must not run concurrently.
 func (l *Log) Append(writes []Write) error {
-	s := &l.sharing
+	s := &l.groupCommit
 	s.mu.Lock()
 	if !s.busy {
 		s.busy = true
 		s.mu.Unlock()
-		defer s.handOver()
+		defer s.release()
 		return l.append(writes)
 	}
 	a := s.next
@@ -38,11 +38,11 @@ func (l *Log) Append(writes []Write) error {
 		<-a.done
 		return a.err
 	}
-	a = &sharedAppend{writes: append([]Write(nil), writes...), turn: make(chan struct{}), done: make(chan struct{})}
+	a = &appendBatch{writes: append([]Write(nil), writes...), start: make(chan struct{}), done: make(chan struct{})}
 	s.next = a
 	s.mu.Unlock()
-	<-a.turn
-	defer s.handOver()
+	<-a.start
+	defer s.release()
 	a.err = l.append(a.writes)
 	close(a.done)
 	return a.err
@@ -51,7 +51,7 @@ func (l *Log) Append(writes []Write) error {
 // TryAppend is like Append, but never waits for another append: while one is in progress, it does nothing and
 // returns false.
 func (l *Log) TryAppend(writes []Write) (done bool, err error) {
-	s := &l.sharing
+	s := &l.groupCommit
 	s.mu.Lock()
 	if s.busy {
 		s.mu.Unlock()
@@ -59,18 +59,18 @@ func (l *Log) TryAppend(writes []Write) (done bool, err error) {
 	}
 	s.busy = true
 	s.mu.Unlock()
-	defer s.handOver()
+	defer s.release()
 	return true, l.append(writes)
 }
 
 // release finishes the current append, and starts the next batch if there is one.
-func (s *sharing) handOver() {
+func (s *groupCommit) release() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.next == nil {
 		s.busy = false
 		return
 	}
-	close(s.next.turn)
+	close(s.next.start)
 	s.next = nil
 }

@@ -64,35 +64,35 @@ func TestGroupsShareSyncs(t *testing.T) {
 }
 
 // stalledDisk blocks an append until the test releases it.
-type hangingDisk struct{ begun, goOn chan struct{} }
+type stalledDisk struct{ started, resume chan struct{} }
 
-func (h hangingDisk) Appended(int, time.Duration, time.Duration) {
-	h.begun <- struct{}{}
-	<-h.goOn
+func (h stalledDisk) Appended(int, time.Duration, time.Duration) {
+	h.started <- struct{}{}
+	<-h.resume
 }
 
 // TryAppend does not wait for a stalled disk.
 func TestTryAppendDoesNotWait(t *testing.T) {
-	disk := hangingDisk{make(chan struct{}, 10), make(chan struct{}, 10)}
-	disk.goOn <- struct{}{} // for Open
+	disk := stalledDisk{make(chan struct{}, 10), make(chan struct{}, 10)}
+	disk.resume <- struct{}{} // for Open
 	l, err := Open(Options{FS: memdisk.New(1), Dir: "log", Observer: disk})
 	if err != nil {
 		t.Fatal(err)
 	}
-	<-disk.begun
+	<-disk.started
 	var appending sync.WaitGroup
 	appending.Go(func() {
 		if err := l.Append([]Write{{Group: 1, Entries: []*raftpb.Entry{entry(1, 1, "value")}}}); err != nil {
 			t.Error(err)
 		}
 	})
-	<-disk.begun
+	<-disk.started
 	term, commit := uint64(1), uint64(0)
 	write := []Write{{Group: 2, HardState: &raftpb.HardState{Term: &term, Commit: &commit}}}
 	if done, err := l.TryAppend(write); done || err != nil {
 		t.Errorf("while another append is under way: done %v, %v", done, err)
 	}
-	close(disk.goOn)
+	close(disk.resume)
 	appending.Wait()
 	if done, err := l.TryAppend(write); !done || err != nil {
 		t.Errorf("while nobody appends: done %v, %v", done, err)
@@ -106,7 +106,7 @@ func TestTryAppendDoesNotWait(t *testing.T) {
 }
 
 // PinsSegments is true for idle groups whose last entries keep old segments from being reclaimed.
-func TestQuietGroupsHoldTheLog(t *testing.T) {
+func TestIdleGroupsPinSegments(t *testing.T) {
 	l, err := Open(Options{FS: memdisk.New(1), Dir: "log", SegmentSizeBytes: 8 << 10})
 	if err != nil {
 		t.Fatal(err)
@@ -120,7 +120,7 @@ func TestQuietGroupsHoldTheLog(t *testing.T) {
 	holds := func(want ...GroupID) {
 		t.Helper()
 		for g := GroupID(1); g <= 3; g++ {
-			if got := l.Group(g).HoldsLog(); got != slices.Contains(want, g) {
+			if got := l.Group(g).PinsSegments(); got != slices.Contains(want, g) {
 				t.Errorf("group %d holds the log: %v", g, got)
 			}
 		}

@@ -15,40 +15,40 @@ var (
 	errNoCertificate = status.Error(codes.Unauthenticated, "this keyspace requires TLS and a client certificate signed by its own CA")
 	// ErrReconnect means that the connection's certificate is no longer trusted, but the client may be
 	// accepted if it reconnects with its current certificate.
-	ErrStale = status.Error(codes.Unavailable, "the keyspace's client CAs have changed since this connection was established; reconnect")
+	ErrReconnect = status.Error(codes.Unavailable, "the keyspace's client CAs have changed since this connection was established; reconnect")
 )
 
 // CATracker distinguishes the client CAs of keyspaces from those of the members. A TLS handshake verifies a
 // client against one of the two, and later checks need to know which.
-type Authorities struct {
+type CATracker struct {
 	// isTrusted reports whether a CA is in the member's client CA bundle. If it is nil, no CA is.
-	trusted func(*x509.Certificate) bool
+	isTrusted func(*x509.Certificate) bool
 	// keyspaceCAs holds the DER encoding of every CA that any keyspace has ever used for a handshake. The map
 	// is copy-on-write, and nil if there is no such CA.
-	ofKeyspaces atomic.Pointer[map[string]bool]
+	keyspaceCAs atomic.Pointer[map[string]bool]
 }
 
 // NewCATracker returns a tracker that has seen no keyspace CAs yet. isTrusted reports whether a CA is in the
 // member's client CA bundle; if it is nil, no CA is.
-func NewAuthorities(trusted func(*x509.Certificate) bool) *Authorities {
-	return &Authorities{trusted: trusted}
+func NewCATracker(isTrusted func(*x509.Certificate) bool) *CATracker {
+	return &CATracker{isTrusted: isTrusted}
 }
 
 // record adds a keyspace's CAs. It must be called before they are used in a handshake.
-func (a *Authorities) note(own map[string]bool) {
-	for !a.knows(own) {
-		old, all := a.ofKeyspaces.Load(), maps.Clone(own)
+func (a *CATracker) record(cas map[string]bool) {
+	for !a.containsAll(cas) {
+		old, all := a.keyspaceCAs.Load(), maps.Clone(cas)
 		if old != nil {
 			maps.Copy(all, *old)
 		}
-		a.ofKeyspaces.CompareAndSwap(old, &all)
+		a.keyspaceCAs.CompareAndSwap(old, &all)
 	}
 }
 
-func (a *Authorities) knows(own map[string]bool) bool {
-	known := a.ofKeyspaces.Load()
-	for authority := range own {
-		if known == nil || !(*known)[authority] {
+func (a *CATracker) containsAll(cas map[string]bool) bool {
+	known := a.keyspaceCAs.Load()
+	for ca := range cas {
+		if known == nil || !(*known)[ca] {
 			return false
 		}
 	}
@@ -57,46 +57,46 @@ func (a *Authorities) knows(own map[string]bool) bool {
 
 // ClientCAs returns the CA pool for TLS handshakes with this keyspace, or nil if the member's own bundle
 // applies.
-func (r *Rules) ClientAuthorities() *x509.CertPool {
-	if r.own != nil {
-		r.all.note(r.own)
+func (r *Policy) ClientCAs() *x509.CertPool {
+	if r.caSet != nil {
+		r.caTracker.record(r.caSet)
 	}
-	return r.pool
+	return r.caPool
 }
 
 // CheckTLS checks the client certificate of a connection. s is nil for a plaintext connection. The error is
 // ErrReconnect if a new connection could be accepted.
-func (r *Rules) CheckTLS(s *tls.ConnectionState) error {
+func (r *Policy) CheckTLS(s *tls.ConnectionState) error {
 	switch {
-	case s == nil && r.own != nil:
+	case s == nil && r.caSet != nil:
 		return errNoCertificate
-	case s == nil, r.own == nil && len(s.VerifiedChains) == 0:
+	case s == nil, r.caSet == nil && len(s.VerifiedChains) == 0:
 		return nil
 	}
 	for _, chain := range s.VerifiedChains {
 		root := chain[len(chain)-1]
-		if r.own[string(root.Raw)] || r.own == nil && r.isMembers(root) {
+		if r.caSet[string(root.Raw)] || r.caSet == nil && r.isMemberCA(root) {
 			return nil
 		}
 	}
-	return ErrStale
+	return ErrReconnect
 }
 
 // isMemberCA reports whether root is one of the member's client CAs. If no keyspace has ever used root, it
 // must be, because the client passed the TLS handshake with it. A CA can also belong to both a keyspace and
 // the member.
-func (r *Rules) isMembers(root *x509.Certificate) bool {
-	if known := r.all.ofKeyspaces.Load(); known == nil || !(*known)[string(root.Raw)] {
+func (r *Policy) isMemberCA(root *x509.Certificate) bool {
+	if known := r.caTracker.keyspaceCAs.Load(); known == nil || !(*known)[string(root.Raw)] {
 		return true
 	}
-	if v := r.vouched.Load(); v != nil && *v == string(root.Raw) {
+	if v := r.lastMemberCA.Load(); v != nil && *v == string(root.Raw) {
 		return true
 	}
-	if r.all.trusted == nil || !r.all.trusted(root) {
+	if r.caTracker.isTrusted == nil || !r.caTracker.isTrusted(root) {
 		return false
 	}
 	raw := string(root.Raw)
-	r.vouched.Store(&raw)
+	r.lastMemberCA.Store(&raw)
 	return true
 }
 

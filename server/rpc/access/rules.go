@@ -21,10 +21,10 @@ import (
 // Default limits of a keyspace.
 const (
 	// By default, a keyspace's quota is the member's quota divided by defaultQuotaDivisor.
-	quotaShare = 4
+	defaultQuotaDivisor = 4
 	// defaultRequestsPerSecond and defaultMaxWatchers apply to each member separately.
-	defaultRequestRate = 2000
-	defaultWatchers    = 10_000
+	defaultRequestsPerSecond = 2000
+	defaultMaxWatchers       = 10_000
 )
 
 const (
@@ -38,41 +38,41 @@ const (
 
 // Policy is a keyspace's settings with defaults filled in, plus the state that enforces them. It is safe for
 // concurrent use.
-type Rules struct {
+type Policy struct {
 	state.KeyspaceSettings
 	// Info is the catalog entry from which the Policy was created.
 	Info *state.KeyspaceInfo
 
 	// requests rate-limits unary RPCs, and messages rate-limits stream messages. responses tracks the debt
 	// from large responses, which delays later range requests. All three are nil if there is no rate limit.
-	requests, messages, answers *rate.Limiter
+	requests, messages, responses *rate.Limiter
 
-	all *Authorities
+	caTracker *CATracker
 	// caPool and caSet hold the keyspace's own client CAs, the latter keyed by DER encoding. Both are nil if
 	// the member's bundle applies.
-	pool *x509.CertPool
-	own  map[string]bool
+	caPool *x509.CertPool
+	caSet  map[string]bool
 	// lastMemberCA caches the DER encoding of the last CA that isMemberCA confirmed.
-	vouched atomic.Pointer[string]
+	lastMemberCA atomic.Pointer[string]
 }
 
 // NewPolicy creates the Policy of a keyspace. tracker is shared by all keyspaces.
-func NewRules(info *state.KeyspaceInfo, membersQuota int64, all *Authorities) *Rules {
-	r := &Rules{KeyspaceSettings: info.Settings, Info: info, all: all}
+func NewPolicy(info *state.KeyspaceInfo, membersQuota int64, tracker *CATracker) *Policy {
+	r := &Policy{KeyspaceSettings: info.Settings, Info: info, caTracker: tracker}
 	r.QuotaBytes = Quota(info.Settings, membersQuota)
-	r.RequestsPerSecond = cmp.Or(r.RequestsPerSecond, defaultRequestRate)
-	r.Watchers = cmp.Or(r.Watchers, defaultWatchers)
+	r.RequestsPerSecond = cmp.Or(r.RequestsPerSecond, defaultRequestsPerSecond)
+	r.Watchers = cmp.Or(r.Watchers, defaultMaxWatchers)
 	if n := r.RequestsPerSecond; n > 0 {
 		r.requests = rate.NewLimiter(rate.Limit(n), int(max(n/20, 1)))
 		r.messages = rate.NewLimiter(rate.Limit(n), int(max(n/20, 1)))
-		r.answers = rate.NewLimiter(rate.Limit(n), int(min(n, math.MaxInt32)*answerSeconds))
+		r.responses = rate.NewLimiter(rate.Limit(n), int(min(n, math.MaxInt32)*responseBurstSeconds))
 	}
 	if len(r.ClientCA) > 0 {
-		r.pool, r.own = x509.NewCertPool(), map[string]bool{}
+		r.caPool, r.caSet = x509.NewCertPool(), map[string]bool{}
 		certs, _ := ParseCertificates(r.ClientCA) // the bundle was validated when it was set
 		for _, c := range certs {
-			r.pool.AddCert(c)
-			r.own[string(c.Raw)] = true
+			r.caPool.AddCert(c)
+			r.caSet[string(c.Raw)] = true
 		}
 	}
 	return r
@@ -86,5 +86,5 @@ func Quota(s state.KeyspaceSettings, membersQuota int64) int64 {
 	case membersQuota < 0: // the members have no quota
 		return -1
 	}
-	return membersQuota / quotaShare
+	return membersQuota / defaultQuotaDivisor
 }

@@ -12,108 +12,108 @@ import (
 )
 
 func TestQuotaOfKeyspaces(t *testing.T) {
-	for _, c := range []struct{ members, own, want int64 }{{8000, 0, 2000}, {8000, 50, 50}, {8000, -1, -1}, {-1, 0, -1}, {-9, 0, -1}, {-1, 50, 50}} {
-		r := NewRules(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{QuotaBytes: c.own}}, c.members, nil)
+	for _, c := range []struct{ members, cas, want int64 }{{8000, 0, 2000}, {8000, 50, 50}, {8000, -1, -1}, {-1, 0, -1}, {-9, 0, -1}, {-1, 50, 50}} {
+		r := NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{QuotaBytes: c.cas}}, c.members, nil)
 		if r.QuotaBytes != c.want {
-			t.Errorf("members %d, keyspace %d: the quota is %d, want %d", c.members, c.own, r.QuotaBytes, c.want)
+			t.Errorf("members %d, keyspace %d: the quota is %d, want %d", c.members, c.cas, r.QuotaBytes, c.want)
 		}
 	}
 }
 
 // However large the earlier responses were, a range request waits at most maxResponseDelay.
-func TestDebtOfLargeAnswers(t *testing.T) {
-	r := NewRules(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 2}}, 0, nil)
+func TestResponseDelayIsBounded(t *testing.T) {
+	r := NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 2}}, 0, nil)
 	for _, c := range []struct {
 		bytes int64
 		debt  time.Duration
 	}{
-		{RequestUnitBytes * 2 * answerSeconds, 0},
+		{RequestUnitBytes * 2 * responseBurstSeconds, 0},
 		{RequestUnitBytes * 2 * 10, 10 * time.Second},
-		{1 << 40, answerWait},
-		{1 << 40, answerWait},
+		{1 << 40, maxResponseDelay},
+		{1 << 40, maxResponseDelay},
 	} {
-		r.Charge(c.bytes)
-		if d := r.Debt(); d > c.debt || d < c.debt-time.Second {
+		r.ChargeResponse(c.bytes)
+		if d := r.ResponseDelay(); d > c.debt || d < c.debt-time.Second {
 			t.Errorf("after %d bytes more, a list waits for %v, want %v", c.bytes, d, c.debt)
 		}
 	}
 }
 
 // When requests are canceled, in any order, a new request gets their tokens.
-func TestTurnsAreGivenBack(t *testing.T) {
+func TestCanceledRequestsRefundTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := NewRules(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 1}}, 0, nil)
-		take := func(want time.Duration) (turns int) {
+		r := NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 1}}, 0, nil)
+		take := func(want time.Duration) (tokens int) {
 			t.Helper()
-			turns, d, err := r.Take(0)
+			tokens, d, err := r.ReserveRequest(0)
 			if err != nil || d != want {
 				t.Errorf("waits for %v, %v, want %v", d, err, want)
 			}
-			return turns
+			return tokens
 		}
 		take(0)
 		first, second := take(time.Second), take(2*time.Second)
 		take(3 * time.Second)
-		if _, _, err := r.Take(0); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
+		if _, _, err := r.ReserveRequest(0); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
 			t.Errorf("the fourth that has to wait: %v", err)
 		}
-		r.GiveBack(first)
-		r.GiveBack(second)
+		r.Refund(first)
+		r.Refund(second)
 		take(2 * time.Second)
 	})
 }
 
 // Every TLS handshake records its keyspace's CAs, which must not allocate if they are already known.
-func TestKnownAuthoritiesCostNothing(t *testing.T) {
-	var all Authorities
+func TestKnownCAsDoNotAllocate(t *testing.T) {
+	var all CATracker
 	a, b := map[string]bool{"a": true}, map[string]bool{"b": true}
-	all.note(a)
-	all.note(b)
-	if n := testing.AllocsPerRun(1000, func() { all.note(a) }); n > 0 {
+	all.record(a)
+	all.record(b)
+	if n := testing.AllocsPerRun(1000, func() { all.record(a) }); n > 0 {
 		t.Errorf("%v allocations", n)
 	}
-	if !all.knows(a) || !all.knows(b) {
-		t.Errorf("known: %v", *all.ofKeyspaces.Load())
+	if !all.containsAll(a) || !all.containsAll(b) {
+		t.Errorf("known: %v", *all.keyspaceCAs.Load())
 	}
 }
 
 // The tokens of a request that was not served are available to the next one.
-func TestReturnTurns(t *testing.T) {
-	r := NewRules(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 20}}, 0, nil)
+func TestRefund(t *testing.T) {
+	r := NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 20}}, 0, nil)
 	waits := func() bool {
-		_, wait, err := r.Take(0)
+		_, wait, err := r.ReserveRequest(0)
 		return err != nil || wait > 0
 	}
 	for i := range 100 {
 		if waits() {
 			t.Fatalf("request %d has to wait", i)
 		}
-		r.GiveBack(1)
+		r.Refund(1)
 	}
 	if waits() || !waits() {
 		t.Error("a turn was returned twice, or not at all")
 	}
-	NewRules(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: -1}}, 0, nil).GiveBack(1) // no limit
+	NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: -1}}, 0, nil).Refund(1) // no limit
 }
 
 // If stream messages queued behind unary requests, a client could not renew its leases in time.
 func TestMessagesDoNotQueueBehindRequests(t *testing.T) {
-	r := NewRules(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 20}}, 0, nil)
+	r := NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 20}}, 0, nil)
 	for range 40 {
-		if _, _, err := r.Take(0); err != nil {
+		if _, _, err := r.ReserveRequest(0); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if wait := r.TakeMessage(); wait > 100*time.Millisecond {
+	if wait := r.ReserveMessage(); wait > 100*time.Millisecond {
 		t.Errorf("a message waits for %s", wait)
 	}
 }
 
 // A large request waits for all its tokens, but gets them even under a low limit.
-func TestLargeRequestsTakeTheirTurns(t *testing.T) {
+func TestLargeRequestsCostMoreTokens(t *testing.T) {
 	for perSecond, want := range map[int64]time.Duration{2000: 140 * time.Millisecond, 1: 0} {
-		r := NewRules(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: perSecond}}, 0, nil)
-		if _, wait, err := r.Take(400 * RequestUnitBytes); err != nil || wait < want {
+		r := NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: perSecond}}, 0, nil)
+		if _, wait, err := r.ReserveRequest(400 * RequestUnitBytes); err != nil || wait < want {
 			t.Errorf("at %d a second, it waits for %s: %v", perSecond, wait, err)
 		}
 	}

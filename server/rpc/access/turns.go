@@ -11,42 +11,42 @@ const (
 	RequestUnitBytes = 4 << 10
 	// maxThrottleDelay is the longest that a request waits for the rate limiter before it is rejected
 	// instead.
-	turnWait = 3 * time.Second
+	maxThrottleDelay = 3 * time.Second
 	// responseBurstSeconds is the burst for large responses, in seconds' worth of the request rate. It covers
 	// the initial lists of a starting Kubernetes control plane, and is 234 MiB at the default rate.
-	answerSeconds = 30
+	responseBurstSeconds = 30
 	// maxResponseDelay is the longest that a range request is delayed because of earlier large responses.
-	answerWait = 30 * time.Second
+	maxResponseDelay = 30 * time.Second
 )
 
 // ReserveRequest takes the rate limit tokens for a request and returns how long the request must wait. If the
 // wait would exceed maxThrottleDelay, it returns etcd's "too many requests" error.
-func (r *Rules) Take(sizeBytes int) (turns int, wait time.Duration, err error) {
+func (r *Policy) ReserveRequest(sizeBytes int) (tokens int, wait time.Duration, err error) {
 	if r.requests == nil {
 		return 0, 0, nil
 	}
 	now := time.Now()
-	turns = r.turns(sizeBytes)
-	for left := turns; left > 0; left -= r.requests.Burst() {
+	tokens = r.tokensFor(sizeBytes)
+	for left := tokens; left > 0; left -= r.requests.Burst() {
 		wait = r.requests.ReserveN(now, min(left, r.requests.Burst())).DelayFrom(now)
 	}
-	if wait > turnWait {
-		r.GiveBack(turns)
+	if wait > maxThrottleDelay {
+		r.Refund(tokens)
 		return 0, 0, rpctypes.ErrGRPCRequestTooManyRequests
 	}
-	return turns, wait, nil
+	return tokens, wait, nil
 }
 
 // tokensFor returns the cost of a request. The cost is capped at one second's worth of tokens, because a
 // large request could otherwise never pass a low limit. The keyspace must have a rate limit.
-func (r *Rules) turns(sizeBytes int) int {
+func (r *Policy) tokensFor(sizeBytes int) int {
 	return min(1+sizeBytes/RequestUnitBytes, max(r.requests.Burst(), int(r.requests.Limit())))
 }
 
 // ReserveMessage takes the token for a stream message and returns how long the message must wait. Each stream
 // has at most one waiting message. Messages have their own limiter so that they do not queue behind unary
 // requests, which would make a client lose the leases that it renews over one stream.
-func (r *Rules) TakeMessage() (wait time.Duration) {
+func (r *Policy) ReserveMessage() (wait time.Duration) {
 	if r.messages == nil {
 		return 0
 	}
@@ -54,7 +54,7 @@ func (r *Rules) TakeMessage() (wait time.Duration) {
 }
 
 // RefundMessage returns the token of a message that was not served.
-func (r *Rules) ReturnMessage() {
+func (r *Policy) RefundMessage() {
 	if r.messages != nil {
 		r.messages.ReserveN(time.Now(), -1)
 	}
@@ -62,29 +62,29 @@ func (r *Rules) ReturnMessage() {
 
 // Refund returns unused tokens. rate.Reservation.Cancel is no substitute, because it refunds nothing once
 // later reservations exist.
-func (r *Rules) GiveBack(turns int) {
-	if turns > 0 && r.requests != nil {
-		r.requests.ReserveN(time.Now(), -turns)
+func (r *Policy) Refund(tokens int) {
+	if tokens > 0 && r.requests != nil {
+		r.requests.ReserveN(time.Now(), -tokens)
 	}
 }
 
 // ChargeResponse records a large response, which delays later range requests (see ResponseDelay).
-func (r *Rules) Charge(answerBytes int64) {
-	if r.answers == nil || answerBytes < RequestUnitBytes {
+func (r *Policy) ChargeResponse(responseBytes int64) {
+	if r.responses == nil || responseBytes < RequestUnitBytes {
 		return
 	}
 	now := time.Now()
-	most := r.answers.TokensAt(now) + answerWait.Seconds()*float64(r.answers.Limit())
-	for n := min(int(answerBytes/RequestUnitBytes), int(most)); n > 0; n -= r.answers.Burst() {
-		r.answers.ReserveN(now, min(n, r.answers.Burst()))
+	maxTokens := r.responses.TokensAt(now) + maxResponseDelay.Seconds()*float64(r.responses.Limit())
+	for n := min(int(responseBytes/RequestUnitBytes), int(maxTokens)); n > 0; n -= r.responses.Burst() {
+		r.responses.ReserveN(now, min(n, r.responses.Burst()))
 	}
 }
 
 // ResponseDelay returns how long the next range request must wait because of earlier large responses. It is
 // at most maxResponseDelay.
-func (r *Rules) Debt() time.Duration {
-	if r.answers == nil {
+func (r *Policy) ResponseDelay() time.Duration {
+	if r.responses == nil {
 		return 0
 	}
-	return max(0, time.Duration(-r.answers.Tokens()/float64(r.answers.Limit())*float64(time.Second)))
+	return max(0, time.Duration(-r.responses.Tokens()/float64(r.responses.Limit())*float64(time.Second)))
 }

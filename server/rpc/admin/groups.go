@@ -12,26 +12,26 @@ import (
 // GroupsServer implements the Groups service.
 type GroupsServer struct {
 	metastorepb.UnsafeGroupsServer
-	o Options
+	opts Options
 }
 
 // NewGroupsServer creates the Groups service.
-func NewGroupsServer(o Options) *GroupsServer { return &GroupsServer{o: o} }
+func NewGroupsServer(o Options) *GroupsServer { return &GroupsServer{opts: o} }
 
 func (s *GroupsServer) Add(ctx context.Context, _ *metastorepb.GroupAddRequest) (*metastorepb.GroupAddResponse, error) {
-	if err := s.o.Host.RequireAdmin(ctx); err != nil {
+	if err := s.opts.Host.RequireAdmin(ctx); err != nil {
 		return nil, err
 	}
-	if s.o.Backend.Keyspace().Level() < state.GroupsLevel {
-		if _, err := s.o.Backend.FinishUpgrade(ctx); err != nil {
-			return nil, rpcerr.ToGRPC(needsUpgrade("adding a second Raft group", err))
+	if s.opts.Backend.Keyspace().Level() < state.GroupsLevel {
+		if _, err := s.opts.Backend.FinishUpgrade(ctx); err != nil {
+			return nil, rpcerr.ToGRPC(wrapUpgradeError("adding a second Raft group", err))
 		}
 	}
-	by, err := s.o.Host.Identify(ctx)
+	identity, err := s.opts.Host.Identify(ctx)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	g, err := s.o.Catalog.AddGroup(ctx, by)
+	g, err := s.opts.Catalog.AddGroup(ctx, identity)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
@@ -39,11 +39,11 @@ func (s *GroupsServer) Add(ctx context.Context, _ *metastorepb.GroupAddRequest) 
 }
 
 func (s *GroupsServer) List(ctx context.Context, _ *metastorepb.GroupListRequest) (*metastorepb.GroupListResponse, error) {
-	if _, err := s.o.Host.ReadState(ctx, true); err != nil {
+	if _, err := s.opts.Host.ReadState(ctx, true); err != nil {
 		return nil, err
 	}
 	resp := &metastorepb.GroupListResponse{}
-	for _, g := range s.o.Catalog.GroupStatus() {
+	for _, g := range s.opts.Catalog.GroupStatus() {
 		resp.Groups = append(resp.Groups, describeGroup(g))
 	}
 	return resp, nil

@@ -25,36 +25,36 @@ import (
 )
 
 // importCPUShare is the fraction of one core that an import may use while other requests are being served.
-const importShare = 0.1
+const importCPUShare = 0.1
 
 // catalogCheckInterval is how often an import verifies that this member can still reach the leader that
 // deletes abandoned imports. If it cannot, the import fails before that leader considers it abandoned.
-const catalogInterval = time.Minute
+const catalogCheckInterval = time.Minute
 
 // cleanupTimeout limits the time spent removing a failed import.
-const cleanTimeout = 10 * time.Second
+const cleanupTimeout = 10 * time.Second
 
 // Import first spools the snapshot to this member's disk and validates all of it. It then proposes the
 // contents in small batches, so that other writes are not delayed for long.
 func (s *KeyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse]) (err error) {
-	ctx := s.o.Host.WithCallerCache(stream.Context()) // the upload can outlast the token
-	if err := s.allowImport(ctx); err != nil {
+	ctx := s.opts.Host.WithCallerCache(stream.Context()) // the upload can outlast the token
+	if err := s.authorizeImport(ctx); err != nil {
 		return err
 	}
-	if s.own != nil {
-		end, err := s.own.begin(ctx)
+	if s.tenantRestore != nil {
+		end, err := s.tenantRestore.acquire(ctx)
 		if err != nil {
 			return err
 		}
 		defer end()
-		stream = &promptUpload{upload: stream, startedAt: time.Now()}
+		stream = &timedUpload{importStream: stream, startedAt: time.Now()}
 	}
 	first, err := stream.Recv()
 	if err != nil {
 		return err
 	}
-	if s.own != nil {
-		if err := s.own.complete(first); err != nil {
+	if s.tenantRestore != nil {
+		if err := s.tenantRestore.resolveName(first); err != nil {
 			return err
 		}
 	} else if first.Restore && first.Name == "" {
@@ -91,12 +91,12 @@ func (s *KeyspacesServer) importFile(ctx context.Context, path string, r *metast
 	if r.SkipHashCheck {
 		check = etcdsnap.HashSkipped
 	}
-	pacer := pace.New(importShare, s.o.Host.Activity)
+	pacer := pace.New(importCPUShare, s.opts.Host.Activity)
 	rowBytes := 0
-	if s.own != nil {
-		rowBytes = s.o.MaxMessageBytes
+	if s.tenantRestore != nil {
+		rowBytes = s.opts.MaxMessageBytes
 	}
-	file, err := etcdsnap.OpenForeign(path, check, rowBytes, func() error { return pacer.Pause(ctx) })
+	file, err := etcdsnap.OpenUntrusted(path, check, rowBytes, func() error { return pacer.Pause(ctx) })
 	if err != nil && ctx.Err() != nil {
 		return 0, rpcerr.ToGRPC(ctx.Err())
 	}
@@ -104,28 +104,28 @@ func (s *KeyspacesServer) importFile(ctx context.Context, path string, r *metast
 		return 0, status.Errorf(codes.InvalidArgument, "cannot import the snapshot: %v", errors.Unwrap(err))
 	}
 	defer func() { _ = file.Close() }() // the file is read-only
-	if s.own != nil {
-		if err := s.own.check(ctx, file); err != nil {
+	if s.tenantRestore != nil {
+		if err := s.tenantRestore.checkLimits(ctx, file); err != nil {
 			return 0, err
 		}
 	}
-	if err := s.checkUsers(file); err != nil {
+	if err := s.checkPasswordHashes(file); err != nil {
 		return 0, err
 	}
-	k, end, err := s.claim(ctx, r)
+	k, end, err := s.beginImport(ctx, r)
 	defer end()
 	if err == nil {
-		err = s.Fill(ctx, k, file)
+		err = s.Load(ctx, k, file)
 	}
 	if err == nil || k == nil {
-		return file.Leaseless(), err
+		return file.KeysWithMissingLease(), err
 	}
 	abandonErr := s.abandon(ctx, k, r.Restore)
-	if status.Code(err) == codes.NotFound && (!r.Restore || s.o.Catalog.Find(r.Name) != nil) { // only the staging keyspace was deleted
+	if status.Code(err) == codes.NotFound && (!r.Restore || s.opts.Catalog.Find(r.Name) != nil) { // only the staging keyspace was deleted
 		return 0, errCopyAborted
 	}
 	if abandonErr != nil {
-		return 0, status.Errorf(status.Code(err), "%s; %s", status.Convert(err).Message(), mayHaveEnded(r.Restore))
+		return 0, status.Errorf(status.Code(err), "%s; %s", status.Convert(err).Message(), unknownOutcomeHint(r.Restore))
 	}
 	return 0, err
 }
@@ -134,7 +134,7 @@ var errCopyAborted = status.Error(codes.Aborted,
 	"the cluster aborted the copy of the keyspace, usually because a member is out of space; see the members' logs for the cause")
 
 // unknownOutcomeHint returns advice for an import or restore whose outcome is unknown.
-func mayHaveEnded(restore bool) string {
+func unknownOutcomeHint(restore bool) string {
 	if restore {
 		return "the keyspace may have been restored anyway or may be unchanged; check it before you retry the restore"
 	}
@@ -143,17 +143,17 @@ func mayHaveEnded(restore bool) string {
 
 // beginImport creates the keyspace to load, and registers this member as its importer until end is called. A
 // tenant's restore retries while the keyspace is being moved or restored.
-func (s *KeyspacesServer) claim(ctx context.Context, r *metastorepb.KeyspaceImportRequest) (k *state.Keyspace, end func(), err error) {
+func (s *KeyspacesServer) beginImport(ctx context.Context, r *metastorepb.KeyspaceImportRequest) (k *state.Keyspace, end func(), err error) {
 	for since := time.Now(); ; {
-		end = s.o.Catalog.BeginImport(r.Name)
+		end = s.opts.Catalog.BeginImport(r.Name)
 		// Ignore cancellation, so that this member always learns which keyspace to clean up.
-		k, err = s.begin(context.WithoutCancel(ctx), r)
-		if s.own == nil || k != nil || !isMoving(err) || time.Since(since) > busyPatience {
+		k, err = s.createTarget(context.WithoutCancel(ctx), r)
+		if s.tenantRestore == nil || k != nil || !isKeyspaceBusy(err) || time.Since(since) > busyTimeout {
 			return k, end, err
 		}
 		end() // while any member is registered as importer, the cluster does not abandon a stale restore of this name
 		select {
-		case <-time.After(busyPause):
+		case <-time.After(busyRetryInterval):
 		case <-ctx.Done():
 			return nil, func() {}, rpcerr.FromContext(ctx)
 		}
@@ -162,26 +162,26 @@ func (s *KeyspacesServer) claim(ctx context.Context, r *metastorepb.KeyspaceImpo
 
 // createTarget creates the keyspace to load: a new keyspace for an import, or a staging keyspace for a
 // restore.
-func (s *KeyspacesServer) begin(ctx context.Context, r *metastorepb.KeyspaceImportRequest) (*state.Keyspace, error) {
+func (s *KeyspacesServer) createTarget(ctx context.Context, r *metastorepb.KeyspaceImportRequest) (*state.Keyspace, error) {
 	if !r.Restore {
 		return s.create(ctx, r.Name, r.Settings, true)
 	}
 	if r.Settings != nil {
 		return nil, status.Error(codes.InvalidArgument, "settings cannot be specified for a restore, because the keyspace keeps its current settings")
 	}
-	if s.o.Backend.Keyspace().Level() < state.HostingLevel {
+	if s.opts.Backend.Keyspace().Level() < state.HostingLevel {
 		return nil, errNotUpgraded("restoring a keyspace in place")
 	}
-	by, err := s.importer(ctx)
+	identity, err := s.importIdentity(ctx)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	k, err := s.o.Catalog.BeginRestore(ctx, by, r.Name)
-	if err == nil && s.own != nil && !s.own.isOf(k) {
+	k, err := s.opts.Catalog.BeginRestore(ctx, identity, r.Name)
+	if err == nil && s.tenantRestore != nil && !s.tenantRestore.isStagingKeyspace(k) {
 		err = state.ErrKeyspaceNotFound
 	}
 	if err != nil {
-		return k, named(rpcerr.ToGRPC(err), r.Name)
+		return k, withKeyspaceName(rpcerr.ToGRPC(err), r.Name)
 	}
 	return k, nil
 }
@@ -194,27 +194,27 @@ func errNotUpgraded(what string) error {
 // spool writes the uploaded snapshot to a temporary file. It enforces the quota during the upload, because
 // the volume must also hold the imported data.
 func (s *KeyspacesServer) spool(stream grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse], r *metastorepb.KeyspaceImportRequest) (path string, err error) {
-	if s.o.SnapshotDir != "" {
-		if err := os.MkdirAll(s.o.SnapshotDir, 0o700); err != nil {
+	if s.opts.SnapshotDir != "" {
+		if err := os.MkdirAll(s.opts.SnapshotDir, 0o700); err != nil {
 			return "", rpcerr.ToGRPC(err)
 		}
 	}
-	f, err := os.CreateTemp(s.o.SnapshotDir, "import-*.db")
+	f, err := os.CreateTemp(s.opts.SnapshotDir, "import-*.db")
 	if err != nil {
 		return "", rpcerr.ToGRPC(err)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	size := int64(0)
-	own := uint64(0) // the activity that the import itself causes
-	pacer := pace.New(importShare, func() uint64 { return s.o.Host.Activity() - own })
+	ownActivity := uint64(0) // the activity that the import itself causes
+	pacer := pace.New(importCPUShare, func() uint64 { return s.opts.Host.Activity() - ownActivity })
 	for {
 		size += int64(len(r.Blob))
-		if s.own != nil {
-			if err := s.own.take(len(r.Blob)); err != nil {
+		if s.tenantRestore != nil {
+			if err := s.tenantRestore.addUploadedBytes(len(r.Blob)); err != nil {
 				return f.Name(), err
 			}
-		} else if used := s.o.Backend.Keyspace().Size().CountedBytes(); s.o.QuotaBytes >= 0 && used+size > s.o.QuotaBytes {
-			return f.Name(), status.Errorf(codes.ResourceExhausted, "the snapshot does not fit into the members' quota: %d of %d bytes are in use%s", used, s.o.QuotaBytes, s.heldByDeleted())
+		} else if used := s.opts.Backend.Keyspace().Size().CountedBytes(); s.opts.QuotaBytes >= 0 && used+size > s.opts.QuotaBytes {
+			return f.Name(), status.Errorf(codes.ResourceExhausted, "the snapshot does not fit into the members' quota: %d of %d bytes are in use%s", used, s.opts.QuotaBytes, s.purgeHint())
 		}
 		if _, err := f.Write(r.Blob); err != nil {
 			return f.Name(), rpcerr.ToGRPC(err)
@@ -227,18 +227,18 @@ func (s *KeyspacesServer) spool(stream grpc.ClientStreamingServer[metastorepb.Ke
 		} else if err != nil {
 			return f.Name(), err
 		}
-		own += uint64(proto.Size(r))
+		ownActivity += uint64(proto.Size(r))
 	}
 }
 
 // checkPasswordHashes rejects a snapshot with a password hash that a client would not be allowed to set.
-func (s *KeyspacesServer) checkUsers(file *etcdsnap.File) error {
+func (s *KeyspacesServer) checkPasswordHashes(file *etcdsnap.File) error {
 	users, err := file.Users()
 	if err != nil {
 		return rpcerr.ToGRPC(fmt.Errorf("import: %w", err))
 	}
 	for _, u := range users {
-		if err := s.o.Host.CheckPasswordHash(string(u.Name), u.Password); err != nil {
+		if err := s.opts.Host.CheckPasswordHash(string(u.Name), u.Password); err != nil {
 			return err
 		}
 	}
@@ -247,54 +247,54 @@ func (s *KeyspacesServer) checkUsers(file *etcdsnap.File) error {
 
 // Load proposes the contents of a snapshot file to the keyspace k in batches, and then opens k to clients. It
 // is the last step of Import.
-func (s *KeyspacesServer) Fill(ctx context.Context, k *state.Keyspace, file *etcdsnap.File) error {
-	own := uint64(0) // the entries that the import itself adds to the first group
-	pacer := pace.New(importShare, func() uint64 { return s.o.Host.Activity() - own })
-	heard := time.Now()
-	settings := s.o.Catalog.InfoOf(k).Settings // only the first group stores the settings
-	quota, size, count := access.Quota(settings, s.o.QuotaBytes), int64(0), 0
-	err := file.Fill(state.KeyspacePrefix(k.ID()), func(revisions []mvcc.Row, others *engine.Batch) error {
+func (s *KeyspacesServer) Load(ctx context.Context, k *state.Keyspace, file *etcdsnap.File) error {
+	ownActivity := uint64(0) // the entries that the import itself adds to the first group
+	pacer := pace.New(importCPUShare, func() uint64 { return s.opts.Host.Activity() - ownActivity })
+	lastCatalogCheck := time.Now()
+	settings := s.opts.Catalog.InfoOf(k).Settings // only the first group stores the settings
+	quota, size, count := access.Quota(settings, s.opts.QuotaBytes), int64(0), 0
+	err := file.Export(state.KeyspacePrefix(k.ID()), func(revisions []mvcc.Row, others *engine.Batch) error {
 		for _, r := range revisions {
 			size += int64(len(r.Key) + len(r.Value))
 		}
 		if count += len(revisions); count > mvcc.MaxKeys {
-			return errManyRevisions
+			return errTooManyRevisions
 		}
 		if quota >= 0 && size > quota {
-			return errBeyondQuota(quota)
+			return errQuotaExceeded(quota)
 		}
-		if err := s.checkRoom(ctx); err != nil {
+		if err := s.checkSpace(ctx); err != nil {
 			return err
 		}
-		f := state.Filling{Revisions: revisions}
+		f := state.ImportChunk{Revisions: revisions}
 		var err error
-		if f.Others, err = state.FillBatch(others); err != nil {
+		if f.Meta, err = state.MetaRows(others); err != nil {
 			return err
 		}
-		before := s.o.Backend.Status().Applied
-		if err := s.applyTo(ctx, k, state.FillKeyspace(k.ID(), f)); err != nil {
+		before := s.opts.Backend.Status().Applied
+		if err := s.proposeImportStep(ctx, k, state.ImportRows(k.ID(), f)); err != nil {
 			return err
 		}
-		if s.o.Backend.Status().Applied > before { // otherwise the keyspace is in another group
-			own++
+		if s.opts.Backend.Status().Applied > before { // otherwise the keyspace is in another group
+			ownActivity++
 		}
-		if time.Since(heard) > catalogInterval {
-			if err := s.o.Catalog.Await(ctx, k.Info().Name); err != nil {
+		if time.Since(lastCatalogCheck) > catalogCheckInterval {
+			if err := s.opts.Catalog.AwaitKeyspace(ctx, k.Info().Name); err != nil {
 				return err
 			}
-			heard = time.Now()
+			lastCatalogCheck = time.Now()
 		}
 		return pacer.Pause(ctx)
 	})
 	if err != nil {
 		return rpcerr.ToGRPC(fmt.Errorf("import: %w", err))
 	}
-	if k.Info().From == 0 {
-		return s.applyTo(ctx, k, state.OpenKeyspace(k.ID()))
+	if k.Info().Replaces == 0 {
+		return s.proposeImportStep(ctx, k, state.FinishImport(k.ID()))
 	}
-	by, err := s.importer(ctx)
+	identity, err := s.importIdentity(ctx)
 	if err == nil {
-		err = s.o.Catalog.FinishRestore(ctx, by, k)
+		err = s.opts.Catalog.FinishRestore(ctx, identity, k)
 	}
 	if err != nil {
 		return rpcerr.ToGRPC(err)
@@ -304,27 +304,27 @@ func (s *KeyspacesServer) Fill(ctx context.Context, k *state.Keyspace, file *etc
 
 // checkSpace rejects the next batch of an import if the members are out of space. Batches are applied
 // regardless of alarms, and other members may be importing concurrently.
-func (s *KeyspacesServer) checkRoom(ctx context.Context) error {
-	if err := s.o.Host.CheckNoSpaceAlarm(ctx, &pb.PutRequest{}); err != nil { // a batch adds data, like a put
+func (s *KeyspacesServer) checkSpace(ctx context.Context) error {
+	if err := s.opts.Host.CheckNoSpaceAlarm(ctx, &pb.PutRequest{}); err != nil { // a batch adds data, like a put
 		return err
 	}
-	if s.own != nil && s.own.freeBytes() < 0 {
-		return errNoRoomNow
+	if s.tenantRestore != nil && s.tenantRestore.freeBytes() < 0 {
+		return errTemporarilyNoSpace
 	}
 	return nil
 }
 
-var errManyRevisions = status.Errorf(codes.ResourceExhausted, "the snapshot contains more than %d revisions", mvcc.MaxKeys)
+var errTooManyRevisions = status.Errorf(codes.ResourceExhausted, "the snapshot contains more than %d revisions", mvcc.MaxKeys)
 
-func errBeyondQuota(quota int64) error {
+func errQuotaExceeded(quota int64) error {
 	return status.Errorf(codes.ResourceExhausted, "the snapshot exceeds the keyspace's quota of %d bytes", quota)
 }
 
 // proposeImportStep proposes a command that loads or opens a keyspace, and waits until it is applied.
-func (s *KeyspacesServer) applyTo(ctx context.Context, k *state.Keyspace, c state.Command) error {
-	by, err := s.importer(ctx)
+func (s *KeyspacesServer) proposeImportStep(ctx context.Context, k *state.Keyspace, c state.Command) error {
+	identity, err := s.importIdentity(ctx)
 	if err == nil {
-		err = s.o.Catalog.ProposeFor(ctx, by, k, c)
+		err = s.opts.Catalog.ProposeImport(ctx, identity, k, c)
 	}
 	if err != nil {
 		return rpcerr.ToGRPC(err)
@@ -335,14 +335,14 @@ func (s *KeyspacesServer) applyTo(ctx context.Context, k *state.Keyspace, c stat
 // abandon deletes the keyspace of a failed import so that the client can retry immediately. If that fails,
 // the cluster deletes the incomplete keyspace later (see Catalog.BeginImport).
 func (s *KeyspacesServer) abandon(ctx context.Context, k *state.Keyspace, restore bool) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	if restore { // the restore may have completed anyway, so Delete could remove the live keyspace
-		return s.o.Catalog.AbandonRestore(ctx, k)
+		return s.opts.Catalog.AbortRestore(ctx, k)
 	}
-	by, err := s.o.Host.Identify(ctx)
+	identity, err := s.opts.Host.Identify(ctx)
 	if err == nil {
-		err = s.o.Catalog.Delete(ctx, by, k.ID())
+		err = s.opts.Catalog.Delete(ctx, identity, k.ID())
 	}
 	return err
 }

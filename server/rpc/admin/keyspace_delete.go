@@ -16,46 +16,46 @@ import (
 )
 
 func (s *KeyspacesServer) Delete(ctx context.Context, r *metastorepb.KeyspaceDeleteRequest) (*metastorepb.KeyspaceDeleteResponse, error) {
-	if _, err := s.o.Host.ReadState(ctx, false); err != nil {
+	if _, err := s.opts.Host.ReadState(ctx, false); err != nil {
 		return nil, err
 	}
 	resp := &metastorepb.KeyspaceDeleteResponse{}
-	by, err := s.o.Host.Identify(ctx)
+	identity, err := s.opts.Host.Identify(ctx)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
 	k, err := s.find(r.Name)
 	isLive := err == nil && (r.Id == 0 || r.Id == uint32(k.ID()))
-	deleted := s.lastDeleted(r.Name, state.KeyspaceID(r.Id))
+	deleted := s.findSoftDeleted(r.Name, state.KeyspaceID(r.Id))
 	switch {
 	case isLive && r.Now:
-		err = s.o.Catalog.Delete(ctx, by, k.ID())
+		err = s.opts.Catalog.Delete(ctx, identity, k.ID())
 	case isLive:
 		var until time.Time
-		if until, err = s.o.Catalog.Retire(ctx, by, k.ID()); !until.IsZero() {
+		if until, err = s.opts.Catalog.SoftDelete(ctx, identity, k.ID()); !until.IsZero() {
 			resp.KeptUntil = until.Unix()
 		}
 	case r.Now && r.Id != 0 && deleted != nil:
-		if err := s.o.Host.RequireAdmin(ctx); err != nil { // recheck against the latest auth state, because the purge command carries no identity
+		if err := s.opts.Host.RequireAdmin(ctx); err != nil { // recheck against the latest auth state, because the purge command carries no identity
 			return nil, err
 		}
-		err = s.o.Catalog.Purge(ctx, deleted.ID)
+		err = s.opts.Catalog.Purge(ctx, deleted.ID)
 	case r.Id != 0:
 		return nil, status.Errorf(codes.NotFound, "keyspace %q with ID %d not found", r.Name, r.Id)
 	case r.Now && deleted != nil: // this may be a retry, which must not purge an older keyspace of the same name
 		return nil, status.Errorf(codes.NotFound, "keyspace %q not found, but a soft-deleted keyspace has that name; to purge it, specify its ID, %d", r.Name, deleted.ID)
 	}
 	if err != nil {
-		return nil, named(rpcerr.ToGRPC(err), r.Name)
+		return nil, withKeyspaceName(rpcerr.ToGRPC(err), r.Name)
 	}
 	return resp, nil
 }
 
 func (s *KeyspacesServer) Undelete(ctx context.Context, r *metastorepb.KeyspaceUndeleteRequest) (*metastorepb.KeyspaceUndeleteResponse, error) {
-	if _, err := s.o.Host.ReadState(ctx, false); err != nil {
+	if _, err := s.opts.Host.ReadState(ctx, false); err != nil {
 		return nil, err
 	}
-	last := s.lastDeleted(r.Name, state.KeyspaceID(r.Id))
+	last := s.findSoftDeleted(r.Name, state.KeyspaceID(r.Id))
 	if last == nil {
 		return nil, status.Errorf(codes.NotFound, "soft-deleted keyspace %q not found", r.Name)
 	}
@@ -63,11 +63,11 @@ func (s *KeyspacesServer) Undelete(ctx context.Context, r *metastorepb.KeyspaceU
 	if name == "" {
 		name = r.Name
 	}
-	by, err := s.o.Host.Identify(ctx)
+	identity, err := s.opts.Host.Identify(ctx)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	k, err := s.o.Catalog.Revive(ctx, by, last.ID, name)
+	k, err := s.opts.Catalog.Undelete(ctx, identity, last.ID, name)
 	switch {
 	case errors.Is(err, state.ErrKeyspaceExists):
 		return nil, status.Errorf(codes.AlreadyExists, "keyspace %q already exists; undelete the keyspace under a different name", name)
@@ -75,15 +75,15 @@ func (s *KeyspacesServer) Undelete(ctx context.Context, r *metastorepb.KeyspaceU
 		return nil, status.Errorf(codes.FailedPrecondition, "another keyspace has used the name %q since the deletion; undelete the "+
 			"keyspace under a name that has never been used", name)
 	case err != nil:
-		return nil, named(rpcerr.ToGRPC(err), name)
+		return nil, withKeyspaceName(rpcerr.ToGRPC(err), name)
 	}
 	return &metastorepb.KeyspaceUndeleteResponse{Keyspace: s.describe(k)}, nil
 }
 
 // findSoftDeleted returns the most recently soft-deleted keyspace with the given name and, unless id is 0,
 // the given ID. It returns nil if there is none.
-func (s *KeyspacesServer) lastDeleted(name string, id state.KeyspaceID) (last *replica.RetiredKeyspace) {
-	for _, k := range s.o.Catalog.Retired() {
+func (s *KeyspacesServer) findSoftDeleted(name string, id state.KeyspaceID) (last *replica.SoftDeletedKeyspace) {
+	for _, k := range s.opts.Catalog.SoftDeleted() {
 		if k.Name == name && (id == 0 || id == k.ID) {
 			last = &k
 		}
@@ -93,8 +93,8 @@ func (s *KeyspacesServer) lastDeleted(name string, id state.KeyspaceID) (last *r
 
 // purgeHint returns a suffix for quota errors that explains how to free the space of soft-deleted keyspaces.
 // It is empty if there are none.
-func (s *KeyspacesServer) heldByDeleted() string {
-	all := s.o.Catalog.Retired()
+func (s *KeyspacesServer) purgeHint() string {
+	all := s.opts.Catalog.SoftDeleted()
 	if len(all) == 0 {
 		return ""
 	}
@@ -106,8 +106,8 @@ func (s *KeyspacesServer) heldByDeleted() string {
 }
 
 // listSoftDeleted describes all soft-deleted keyspaces.
-func (s *KeyspacesServer) deleted() (all []*metastorepb.DeletedKeyspace) {
-	for _, k := range s.o.Catalog.Retired() {
+func (s *KeyspacesServer) listSoftDeleted() (all []*metastorepb.DeletedKeyspace) {
+	for _, k := range s.opts.Catalog.SoftDeleted() {
 		all = append(all, &metastorepb.DeletedKeyspace{
 			Name: k.Name, Id: uint32(k.ID), SizeBytes: k.SizeBytes, DeletedAt: k.DeletedAt / 1000, KeptUntil: k.Until.Unix(),
 		})

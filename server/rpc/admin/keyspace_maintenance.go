@@ -17,7 +17,7 @@ import (
 // Compact and Disarm let a cluster administrator maintain a keyspace without the tenant's credentials.
 
 func (s *KeyspacesServer) Compact(ctx context.Context, r *metastorepb.KeyspaceCompactRequest) (*metastorepb.KeyspaceCompactResponse, error) {
-	k, err := s.findForOwner(ctx, r.Name)
+	k, err := s.readKeyspace(ctx, r.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -27,16 +27,16 @@ func (s *KeyspacesServer) Compact(ctx context.Context, r *metastorepb.KeyspaceCo
 			return &metastorepb.KeyspaceCompactResponse{Keyspace: s.describe(k)}, nil
 		}
 	}
-	if err := s.applyIn(ctx, k, state.KindCompact, &pb.CompactionRequest{Revision: rev}); err != nil {
+	if err := s.proposeInKeyspace(ctx, k, state.KindCompact, &pb.CompactionRequest{Revision: rev}); err != nil {
 		return nil, err
 	}
 	return &metastorepb.KeyspaceCompactResponse{Keyspace: s.describe(k)}, nil
 }
 
 func (s *KeyspacesServer) Disarm(ctx context.Context, r *metastorepb.KeyspaceDisarmRequest) (*metastorepb.KeyspaceDisarmResponse, error) {
-	k, err := s.findForOwner(ctx, r.Name)
+	k, err := s.readKeyspace(ctx, r.Name)
 	if err == nil {
-		err = s.endAlarms(ctx, k, pb.AlarmType_NONE)
+		err = s.disarmAlarms(ctx, k, pb.AlarmType_NONE)
 	}
 	if err != nil {
 		return nil, err
@@ -45,11 +45,11 @@ func (s *KeyspacesServer) Disarm(ctx context.Context, r *metastorepb.KeyspaceDis
 }
 
 // readKeyspace authorizes a cluster administrator and returns the named keyspace after a read barrier.
-func (s *KeyspacesServer) findForOwner(ctx context.Context, name string) (*state.Keyspace, error) {
-	if err := s.o.Host.RequireAdmin(ctx); err != nil {
+func (s *KeyspacesServer) readKeyspace(ctx context.Context, name string) (*state.Keyspace, error) {
+	if err := s.opts.Host.RequireAdmin(ctx); err != nil {
 		return nil, err
 	}
-	api, err := s.o.Host.AwaitTenant(ctx, name)
+	api, err := s.opts.Host.AwaitTenant(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -60,12 +60,12 @@ func (s *KeyspacesServer) findForOwner(ctx context.Context, name string) (*state
 }
 
 // disarmAlarms disarms the alarms of the given type, or all alarms for AlarmType_NONE.
-func (s *KeyspacesServer) endAlarms(ctx context.Context, k *state.Keyspace, kind pb.AlarmType) error {
+func (s *KeyspacesServer) disarmAlarms(ctx context.Context, k *state.Keyspace, kind pb.AlarmType) error {
 	for _, a := range k.Alarms() {
 		if kind != pb.AlarmType_NONE && a.Alarm != kind {
 			continue
 		}
-		if err := s.applyIn(ctx, k, state.KindAlarm, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: a.MemberID, Alarm: a.Alarm}); err != nil {
+		if err := s.proposeInKeyspace(ctx, k, state.KindAlarm, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: a.MemberID, Alarm: a.Alarm}); err != nil {
 			return err
 		}
 	}
@@ -74,12 +74,12 @@ func (s *KeyspacesServer) endAlarms(ctx context.Context, k *state.Keyspace, kind
 
 // proposeInKeyspace proposes a command in a tenant's keyspace, bypassing the tenant's permissions. The caller
 // must already be authorized.
-func (s *KeyspacesServer) applyIn(ctx context.Context, k *state.Keyspace, kind state.Kind, m proto.Message) error {
+func (s *KeyspacesServer) proposeInKeyspace(ctx context.Context, k *state.Keyspace, kind state.Kind, m proto.Message) error {
 	body, err := proto.Marshal(m)
 	if err != nil {
 		return status.Error(codes.Internal, err.Error())
 	}
-	r, _, err := s.o.Host.Tenant(k).Backend().Propose(ctx, state.Command{Kind: kind, Body: body})
+	r, _, err := s.opts.Host.Tenant(k).Backend().Propose(ctx, state.Command{Kind: kind, Body: body})
 	if err := errors.Join(err, r.Err); err != nil {
 		return rpcerr.ToGRPC(err)
 	}

@@ -21,25 +21,25 @@ import (
 // KeyspacesServer implements the Keyspaces service.
 type KeyspacesServer struct {
 	metastorepb.UnsafeKeyspacesServer
-	o Options
+	opts Options
 	// settingsLock serializes replaceSettings on this member.
 	settingsLock chan struct{}
 	// uploadedBytes is the total size of the snapshots that this member holds for tenant restores.
 	uploadedBytes *atomic.Int64
 	// tenantRestore is set if a tenant called Import on its own endpoint, and nil for cluster administrators.
-	own *ownRestore
+	tenantRestore *tenantRestore
 }
 
 // NewKeyspacesServer creates the Keyspaces service for cluster administrators.
 func NewKeyspacesServer(o Options) *KeyspacesServer {
-	return &KeyspacesServer{o: o, settingsLock: make(chan struct{}, 1), uploadedBytes: new(atomic.Int64)}
+	return &KeyspacesServer{opts: o, settingsLock: make(chan struct{}, 1), uploadedBytes: new(atomic.Int64)}
 }
 
 // ForTenant returns a server for a single Import RPC that a tenant sends to its own endpoint. That RPC
 // can only restore the tenant's keyspace.
 func (s *KeyspacesServer) ForTenant(t Tenant) *KeyspacesServer {
 	server := *s
-	server.own = &ownRestore{of: t, o: s.o, allUploadedBytes: s.uploadedBytes}
+	server.tenantRestore = &tenantRestore{tenant: t, opts: s.opts, totalUploadedBytes: s.uploadedBytes}
 	return &server
 }
 
@@ -53,39 +53,39 @@ func (s *KeyspacesServer) Create(ctx context.Context, r *metastorepb.KeyspaceCre
 
 // create creates a keyspace. If the cluster's feature level does not support keyspaces yet, create raises it
 // first.
-func (s *KeyspacesServer) create(ctx context.Context, name string, wanted *metastorepb.KeyspaceSettings, filling bool) (*state.Keyspace, error) {
+func (s *KeyspacesServer) create(ctx context.Context, name string, requested *metastorepb.KeyspaceSettings, importing bool) (*state.Keyspace, error) {
 	if err := state.CheckKeyspaceName(name); err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	settings, err := settingsChange(wanted, state.KeyspaceSettings{})
+	settings, err := parseSettingsChange(requested, state.KeyspaceSettings{})
 	if err != nil {
 		return nil, err
 	}
-	if s.o.Backend.Keyspace().Level() < state.KeyspacesLevel {
-		if _, err := s.o.Backend.FinishUpgrade(ctx); err != nil {
-			return nil, rpcerr.ToGRPC(needsUpgrade("creating the first keyspace", err))
+	if s.opts.Backend.Keyspace().Level() < state.KeyspacesLevel {
+		if _, err := s.opts.Backend.FinishUpgrade(ctx); err != nil {
+			return nil, rpcerr.ToGRPC(wrapUpgradeError("creating the first keyspace", err))
 		}
 	}
-	if err := s.checkHistory(settings); err != nil {
+	if err := s.checkHistorySupported(settings); err != nil {
 		return nil, err
 	}
-	by, err := s.o.Host.Identify(ctx)
+	identity, err := s.opts.Host.Identify(ctx)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	k, err := s.o.Catalog.Create(ctx, by, state.KeyspaceInfo{Name: name, Settings: settings.Of(state.KeyspaceSettings{}), Filling: filling})
+	k, err := s.opts.Catalog.Create(ctx, identity, state.KeyspaceInfo{Name: name, Settings: settings.ApplyTo(state.KeyspaceSettings{}), Importing: importing})
 	if err != nil {
-		return k, named(rpcerr.ToGRPC(err), name)
+		return k, withKeyspaceName(rpcerr.ToGRPC(err), name)
 	}
 	return k, nil
 }
 
-func needsUpgrade(what string, err error) error {
+func wrapUpgradeError(what string, err error) error {
 	return fmt.Errorf("%s requires all members to run this version: %w", what, err)
 }
 
 // withKeyspaceName adds the keyspace's name to NotFound and AlreadyExists errors.
-func named(err error, name string) error {
+func withKeyspaceName(err error, name string) error {
 	switch st := status.Convert(err); st.Code() {
 	case codes.NotFound:
 		return status.Errorf(codes.NotFound, "keyspace %q not found", name)
@@ -96,18 +96,18 @@ func named(err error, name string) error {
 }
 
 func (s *KeyspacesServer) find(name string) (*state.Keyspace, error) {
-	if k := s.o.Catalog.Find(name); k != nil {
+	if k := s.opts.Catalog.Find(name); k != nil {
 		return k, nil
 	}
-	return nil, named(rpcerr.ToGRPC(state.ErrKeyspaceNotFound), name)
+	return nil, withKeyspaceName(rpcerr.ToGRPC(state.ErrKeyspaceNotFound), name)
 }
 
 // parseSettingsChange validates the requested settings and converts them into a change.
-func settingsChange(r *metastorepb.KeyspaceSettings, present state.KeyspaceSettings) (c state.SettingsChange, err error) {
+func parseSettingsChange(r *metastorepb.KeyspaceSettings, current state.KeyspaceSettings) (c state.SettingsChange, err error) {
 	if r == nil {
 		return c, nil
 	}
-	if limit := metastorepb.MaxClientCABytes; len(r.ClientCa) > limit && len(present.ClientCA) <= limit {
+	if limit := metastorepb.MaxClientCABytes; len(r.ClientCa) > limit && len(current.ClientCA) <= limit {
 		return c, status.Errorf(codes.InvalidArgument, "client_ca is %d bytes, which exceeds the limit of %d", len(r.ClientCa), limit)
 	}
 	if certs, err := access.ParseCertificates(r.ClientCa); err != nil || len(certs) == 0 && len(r.ClientCa) > 0 {
@@ -118,15 +118,15 @@ func settingsChange(r *metastorepb.KeyspaceSettings, present state.KeyspaceSetti
 
 // checkHistorySupported rejects history_seconds until the feature level guarantees that all members support
 // it.
-func (s *KeyspacesServer) checkHistory(c state.SettingsChange) error {
-	if c.HistorySeconds != nil && s.o.Backend.Keyspace().Level() < state.HostingLevel {
+func (s *KeyspacesServer) checkHistorySupported(c state.SettingsChange) error {
+	if c.HistorySeconds != nil && s.opts.Backend.Keyspace().Level() < state.HostingLevel {
 		return errNotUpgraded("the history_seconds setting")
 	}
 	return nil
 }
 
 func (s *KeyspacesServer) Get(ctx context.Context, r *metastorepb.KeyspaceGetRequest) (*metastorepb.KeyspaceGetResponse, error) {
-	if _, err := s.o.Host.ReadState(ctx, r.Serializable); err != nil {
+	if _, err := s.opts.Host.ReadState(ctx, r.Serializable); err != nil {
 		return nil, err
 	}
 	k, err := s.find(r.Name)
@@ -134,26 +134,26 @@ func (s *KeyspacesServer) Get(ctx context.Context, r *metastorepb.KeyspaceGetReq
 		return nil, err
 	}
 	if k.Ready() && !r.Serializable { // this member may lag in the keyspace's own Raft group
-		b := s.o.Host.Tenant(k).Backend()
+		b := s.opts.Host.Tenant(k).Backend()
 		if err := b.ReadBarrier(ctx); err != nil {
 			return nil, rpcerr.ToGRPC(err)
 		}
-		if k = b.Keyspace(); k.Gone() {
-			return nil, named(rpcerr.ToGRPC(state.ErrKeyspaceNotFound), r.Name)
+		if k = b.Keyspace(); k.IsDeleted() {
+			return nil, withKeyspaceName(rpcerr.ToGRPC(state.ErrKeyspaceNotFound), r.Name)
 		}
 	}
 	return &metastorepb.KeyspaceGetResponse{Keyspace: s.describe(k)}, nil
 }
 
 func (s *KeyspacesServer) List(ctx context.Context, r *metastorepb.KeyspaceListRequest) (*metastorepb.KeyspaceListResponse, error) {
-	if _, err := s.o.Host.ReadState(ctx, r.Serializable); err != nil {
+	if _, err := s.opts.Host.ReadState(ctx, r.Serializable); err != nil {
 		return nil, err
 	}
 	if r.Deleted {
-		return &metastorepb.KeyspaceListResponse{Deleted: s.deleted()}, nil
+		return &metastorepb.KeyspaceListResponse{Deleted: s.listSoftDeleted()}, nil
 	}
 	resp := &metastorepb.KeyspaceListResponse{}
-	for _, k := range s.o.Catalog.Keyspaces() {
+	for _, k := range s.opts.Catalog.Keyspaces() {
 		d := s.describe(k)
 		if r.OmitClientCa {
 			d.Settings.ClientCa = nil
@@ -164,7 +164,7 @@ func (s *KeyspacesServer) List(ctx context.Context, r *metastorepb.KeyspaceListR
 }
 
 func (s *KeyspacesServer) Set(ctx context.Context, r *metastorepb.KeyspaceSetRequest) (*metastorepb.KeyspaceSetResponse, error) {
-	m, err := s.o.Host.ReadState(ctx, false)
+	m, err := s.opts.Host.ReadState(ctx, false)
 	if err != nil {
 		return nil, err
 	}
@@ -172,9 +172,9 @@ func (s *KeyspacesServer) Set(ctx context.Context, r *metastorepb.KeyspaceSetReq
 	if err != nil {
 		return nil, err
 	}
-	change, err := settingsChange(r.Settings, s.o.Catalog.InfoOf(k).Settings)
+	change, err := parseSettingsChange(r.Settings, s.opts.Catalog.InfoOf(k).Settings)
 	if err == nil {
-		err = s.checkHistory(change)
+		err = s.checkHistorySupported(change)
 	}
 	if err != nil {
 		return nil, err
@@ -185,10 +185,10 @@ func (s *KeyspacesServer) Set(ctx context.Context, r *metastorepb.KeyspaceSetReq
 		err = s.replaceSettings(ctx, k, r.Name, change)
 	}
 	if err != nil {
-		return nil, named(rpcerr.ToGRPC(err), r.Name)
+		return nil, withKeyspaceName(rpcerr.ToGRPC(err), r.Name)
 	}
-	if k.Ready() && s.o.Host.Tenant(k).BelowQuota() {
-		if err := s.endAlarms(ctx, k, pb.AlarmType_NOSPACE); err != nil {
+	if k.Ready() && s.opts.Host.Tenant(k).BelowQuota() {
+		if err := s.disarmAlarms(ctx, k, pb.AlarmType_NOSPACE); err != nil {
 			return nil, err
 		}
 	}
@@ -196,13 +196,13 @@ func (s *KeyspacesServer) Set(ctx context.Context, r *metastorepb.KeyspaceSetReq
 }
 
 func (s *KeyspacesServer) proposeSettings(ctx context.Context, c state.Command) (proto.Message, error) {
-	by, err := s.o.Host.Identify(ctx)
+	identity, err := s.opts.Host.Identify(ctx)
 	if err != nil {
 		return nil, err
 	}
-	c.By = by
-	r, _, err := s.o.Backend.Propose(ctx, c)
-	return s.o.Host.ProposalResponse(r, err)
+	c.Caller = identity
+	r, _, err := s.opts.Backend.Propose(ctx, c)
+	return s.opts.Host.ProposalResponse(r, err)
 }
 
 // replaceSettings changes individual settings below state.SettingsLevel. Older members only understand a
@@ -217,14 +217,14 @@ func (s *KeyspacesServer) replaceSettings(ctx context.Context, k *state.Keyspace
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	expected := s.o.Catalog.InfoOf(k).Settings
-	for found := expected; ; {
-		settings := change.Of(found)
+	expected := s.opts.Catalog.InfoOf(k).Settings
+	for actual := expected; ; {
+		settings := change.ApplyTo(actual)
 		replaced, err := s.proposeSettings(ctx, state.SetKeyspace(name, settings))
 		if err != nil {
 			return err
 		}
-		if found = state.ReplacedSettings(replaced); found.Equal(expected) {
+		if actual = state.ReplacedSettings(replaced); actual.Equal(expected) {
 			return nil
 		}
 		expected, ctx = settings, context.WithoutCancel(ctx) // the overwritten change must be restored even if the client cancels
@@ -232,17 +232,17 @@ func (s *KeyspacesServer) replaceSettings(ctx context.Context, k *state.Keyspace
 }
 
 func (s *KeyspacesServer) Move(ctx context.Context, r *metastorepb.KeyspaceMoveRequest) (*metastorepb.KeyspaceMoveResponse, error) {
-	if err := s.o.Host.RequireAdmin(ctx); err != nil {
+	if err := s.opts.Host.RequireAdmin(ctx); err != nil {
 		return nil, err
 	}
-	by, err := s.o.Host.Identify(ctx)
+	identity, err := s.opts.Host.Identify(ctx)
 	if err == nil {
-		err = s.o.Catalog.Move(ctx, by, r.Name, state.GroupID(r.Group))
+		err = s.opts.Catalog.Move(ctx, identity, r.Name, state.GroupID(r.Group))
 	}
 	if err != nil {
-		return nil, named(rpcerr.ToGRPC(err), r.Name)
+		return nil, withKeyspaceName(rpcerr.ToGRPC(err), r.Name)
 	}
-	if err := s.o.Catalog.Await(ctx, r.Name); err != nil {
+	if err := s.opts.Catalog.AwaitKeyspace(ctx, r.Name); err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
 	k, err := s.find(r.Name)
@@ -254,9 +254,9 @@ func (s *KeyspacesServer) Move(ctx context.Context, r *metastorepb.KeyspaceMoveR
 
 // describe returns this member's view of a keyspace.
 func (s *KeyspacesServer) describe(k *state.Keyspace) *metastorepb.Keyspace {
-	i := s.o.Catalog.InfoOf(k)
+	i := s.opts.Catalog.InfoOf(k)
 	out := &metastorepb.Keyspace{
-		Name: i.Name, Id: uint32(i.ID), Importing: i.Filling, Group: uint32(max(i.Group, state.FirstGroup)),
+		Name: i.Name, Id: uint32(i.ID), Importing: i.Importing, Group: uint32(max(i.Group, state.FirstGroup)),
 		ClientCaBytes: int64(len(i.Settings.ClientCA)),
 		Settings: &metastorepb.KeyspaceSettings{
 			QuotaBytes: &i.Settings.QuotaBytes, RequestsPerSecond: &i.Settings.RequestsPerSecond, Watchers: &i.Settings.Watchers,
@@ -266,7 +266,7 @@ func (s *KeyspacesServer) describe(k *state.Keyspace) *metastorepb.Keyspace {
 	if !k.Ready() {
 		return out
 	}
-	api := s.o.Host.Tenant(k)
+	api := s.opts.Host.Tenant(k)
 	out.QuotaBytes = api.QuotaBytes()
 	out.Revision, out.CompactRevision, out.SizeBytes = k.KV().Rev(), k.KV().CompactRev(), k.Size().UsedBytes
 	if all, err := k.KV().Range([]byte{0}, []byte{0}, mvcc.RangeOptions{CountOnly: true}); err == nil {
@@ -293,11 +293,11 @@ func UsersRevision(k *state.Keyspace) uint64 {
 
 // Export streams the same snapshot that the tenant would get from Maintenance.Snapshot.
 func (s *KeyspacesServer) Export(r *metastorepb.KeyspaceExportRequest, stream grpc.ServerStreamingServer[metastorepb.KeyspaceExportResponse]) error {
-	ctx := s.o.Host.WithCallerCache(stream.Context())
-	if err := s.o.Host.RequireAdmin(ctx); err != nil {
+	ctx := s.opts.Host.WithCallerCache(stream.Context())
+	if err := s.opts.Host.RequireAdmin(ctx); err != nil {
 		return err
 	}
-	api, err := s.o.Host.AwaitTenant(ctx, r.Name)
+	api, err := s.opts.Host.AwaitTenant(ctx, r.Name)
 	if err != nil {
 		return err
 	}
@@ -306,9 +306,9 @@ func (s *KeyspacesServer) Export(r *metastorepb.KeyspaceExportRequest, stream gr
 			return rpcerr.ToGRPC(err)
 		}
 	}
-	return api.Export(ctx, func() error { return s.o.Host.RequireAdmin(ctx) }, func(chunk []byte, remaining int64) error {
-		if s.o.Host.RequiresAdminCA(ctx) {
-			if err := s.o.Host.RequireAdmin(ctx); err != nil {
+	return api.Export(ctx, func() error { return s.opts.Host.RequireAdmin(ctx) }, func(chunk []byte, remaining int64) error {
+		if s.opts.Host.RequiresAdminCA(ctx) {
+			if err := s.opts.Host.RequireAdmin(ctx); err != nil {
 				return err
 			}
 		}

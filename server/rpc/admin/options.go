@@ -102,33 +102,33 @@ type Catalog interface {
 	// Origin returns the original ID of a keyspace, which does not change when the keyspace moves.
 	Origin(id state.KeyspaceID) state.KeyspaceID
 	// AwaitKeyspace blocks until this member has applied all changes made to the named keyspace before the call.
-	Await(ctx context.Context, name string) error
+	AwaitKeyspace(ctx context.Context, name string) error
 	// Create creates a keyspace. The member chooses the ID and the Raft group.
-	Create(ctx context.Context, by auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error)
+	Create(ctx context.Context, identity auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error)
 	// Delete deletes a keyspace permanently.
-	Delete(ctx context.Context, by auth.Identity, id state.KeyspaceID) error
+	Delete(ctx context.Context, identity auth.Identity, id state.KeyspaceID) error
 	// SoftDelete soft-deletes a keyspace, so that Undelete can undelete it until the returned time. A zero time
 	// means that the keyspace cannot be undeleted.
-	Retire(ctx context.Context, by auth.Identity, id state.KeyspaceID) (until time.Time, err error)
-	Revive(ctx context.Context, by auth.Identity, id state.KeyspaceID, name string) (*state.Keyspace, error)
+	SoftDelete(ctx context.Context, identity auth.Identity, id state.KeyspaceID) (until time.Time, err error)
+	Undelete(ctx context.Context, identity auth.Identity, id state.KeyspaceID, name string) (*state.Keyspace, error)
 	// Purge permanently deletes a soft-deleted keyspace.
 	Purge(ctx context.Context, id state.KeyspaceID) error
 	// SoftDeleted returns the soft-deleted keyspaces in the order of their deletion.
-	Retired() []replica.RetiredKeyspace
+	SoftDeleted() []replica.SoftDeletedKeyspace
 	// BeginImport must be called before Create for a keyspace that this member imports. If the import is
 	// incomplete when end is called, the cluster soon deletes the keyspace.
 	BeginImport(name string) (end func())
 	// BeginRestore creates a staging keyspace that will replace the named one. ProposeImport loads it, and
 	// FinishRestore swaps it in. AbortRestore discards it and leaves the original unchanged.
-	BeginRestore(ctx context.Context, by auth.Identity, name string) (*state.Keyspace, error)
-	FinishRestore(ctx context.Context, by auth.Identity, k *state.Keyspace) error
-	AbandonRestore(ctx context.Context, k *state.Keyspace) error
+	BeginRestore(ctx context.Context, identity auth.Identity, name string) (*state.Keyspace, error)
+	FinishRestore(ctx context.Context, identity auth.Identity, k *state.Keyspace) error
+	AbortRestore(ctx context.Context, k *state.Keyspace) error
 	// Move moves a keyspace to the target group and returns when the move is complete.
-	Move(ctx context.Context, by auth.Identity, name string, to state.GroupID) error
+	Move(ctx context.Context, identity auth.Identity, name string, to state.GroupID) error
 	// ProposeImport proposes a command that loads or opens an imported keyspace, and waits until it is applied.
-	ProposeFor(ctx context.Context, by auth.Identity, k *state.Keyspace, c state.Command) error
+	ProposeImport(ctx context.Context, identity auth.Identity, k *state.Keyspace, c state.Command) error
 
 	// AddGroup adds a Raft group and returns when it is ready for use.
-	AddGroup(ctx context.Context, by auth.Identity) (replica.GroupStatus, error)
+	AddGroup(ctx context.Context, identity auth.Identity) (replica.GroupStatus, error)
 	GroupStatus() []replica.GroupStatus
 }

@@ -12,39 +12,39 @@ import (
 )
 
 // steadyUpload is an endless upload that sends one chunk after each pause.
-type steady struct {
-	upload
+type steadyUpload struct {
+	importStream
 	pause time.Duration
 	bytes int
 }
 
-func (s steady) Recv() (*metastorepb.KeyspaceImportRequest, error) {
+func (s steadyUpload) Recv() (*metastorepb.KeyspaceImportRequest, error) {
 	time.Sleep(s.pause)
 	return &metastorepb.KeyspaceImportRequest{Blob: make([]byte, s.bytes)}, nil
 }
 
 // A client that trickles its upload must not occupy space indefinitely.
-func TestSlowUploadEnds(t *testing.T) {
+func TestSlowUploadTimesOut(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		from  steady
+		from  steadyUpload
 		after time.Duration // 0 if the upload must not time out
 	}{
-		{"a pause", steady{pause: uploadPause + time.Second, bytes: 1}, uploadPause},
-		{"a byte now and then", steady{pause: 50 * time.Second, bytes: 1}, uploadGrace + 50*time.Second},
-		{"a large file", steady{pause: time.Second, bytes: 300 << 10}, 0},
+		{"a pause", steadyUpload{pause: uploadIdleTimeout + time.Second, bytes: 1}, uploadIdleTimeout},
+		{"a byte now and then", steadyUpload{pause: 50 * time.Second, bytes: 1}, uploadGracePeriod + 50*time.Second},
+		{"a large file", steadyUpload{pause: time.Second, bytes: 300 << 10}, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			u := &promptUpload{upload: c.from, startedAt: began}
+			u := &timedUpload{importStream: c.from, startedAt: began}
 			var err error
-			for err == nil && time.Since(began) < 3*uploadGrace {
+			for err == nil && time.Since(began) < 3*uploadGracePeriod {
 				_, err = u.Recv()
 			}
 			if took := time.Since(began); c.after == 0 && err != nil || c.after > 0 && (status.Code(err) != codes.DeadlineExceeded || took > c.after) {
 				t.Errorf("%s: %v after %v", c.name, err, took)
 			}
-			time.Sleep(2 * uploadPause) // let the last Recv goroutine exit
+			time.Sleep(2 * uploadIdleTimeout) // let the last Recv goroutine exit
 		})
 	}
 }

@@ -11,15 +11,15 @@ import (
 // UpgradesServer implements the Upgrades service.
 type UpgradesServer struct {
 	metastorepb.UnsafeUpgradesServer
-	o Options
+	opts Options
 }
 
 // NewUpgradesServer creates the Upgrades service.
-func NewUpgradesServer(o Options) *UpgradesServer { return &UpgradesServer{o: o} }
+func NewUpgradesServer(o Options) *UpgradesServer { return &UpgradesServer{opts: o} }
 
 func (s *UpgradesServer) Status(ctx context.Context, _ *metastorepb.UpgradeStatusRequest) (*metastorepb.UpgradeStatusResponse, error) {
-	resp := &metastorepb.UpgradeStatusResponse{Level: uint32(s.o.Backend.Keyspace().Level()), NewestLevel: uint32(state.NewestLevel)}
-	for _, l := range s.o.Backend.MemberLevels(ctx) {
+	resp := &metastorepb.UpgradeStatusResponse{Level: uint32(s.opts.Backend.Keyspace().Level()), NewestLevel: uint32(state.NewestLevel)}
+	for _, l := range s.opts.Backend.MemberLevels(ctx) {
 		m := &metastorepb.MemberLevel{Id: l.Member.ID, Name: l.Member.Name, Version: l.Version, Level: uint32(l.Level)}
 		if l.Err != nil {
 			m.Error = l.Err.Error()
@@ -31,7 +31,7 @@ func (s *UpgradesServer) Status(ctx context.Context, _ *metastorepb.UpgradeStatu
 }
 
 func (s *UpgradesServer) Finish(ctx context.Context, _ *metastorepb.UpgradeFinishRequest) (*metastorepb.UpgradeFinishResponse, error) {
-	level, err := s.o.Backend.FinishUpgrade(ctx)
+	level, err := s.opts.Backend.FinishUpgrade(ctx)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}

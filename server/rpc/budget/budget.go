@@ -16,10 +16,10 @@ import (
 
 // ExemptBytes is the size up to which a request or response needs no reservation, so that small messages
 // never wait behind large ones.
-const FreeBytes = 16 << 10
+const ExemptBytes = 16 << 10
 
 // defaultTimeout is the default for Budget.Timeout.
-const defaultWait = 3 * time.Second
+const defaultTimeout = 3 * time.Second
 
 // Budget bounds the in-flight bytes of all clients together. It is safe for concurrent use.
 //
@@ -43,46 +43,46 @@ const defaultWait = 3 * time.Second
 type Budget struct {
 	// Timeout is how long an RPC waits for memory. A large response that is queued for the token waits ten
 	// times as long. Timeout may be changed only before the first reservation.
-	Wait time.Duration
+	Timeout time.Duration
 
 	limitBytes int64
 	// activity is a counter that grows while requests are served, and makes long reads yield to them. If it
 	// is nil, reads are not paced.
-	served func() uint64
+	activity func() uint64
 
 	mu sync.Mutex
 	// usedBytes is the sum of bytesByClient. bytesByKeyspace omits the default keyspace. Neither map has zero
 	// entries.
-	used       int64
-	held       map[client]int64
-	ofKeyspace map[uint32]int64
+	usedBytes       int64
+	bytesByClient   map[client]int64
+	bytesByKeyspace map[uint32]int64
 	// token is nil while no RPC is reading a large response. partialBytes is what the other RPCs have
 	// reserved beyond their first chunk, and is the sum of partialByKeyspace.
-	turn    *turn
-	begun   int64
-	begunOf map[uint32]int64
-	// waitingBytes is the total that blocked RPCs have asked for. It never exceeds maxWaitingBytes.
-	wanted, maxWanted int64
-	freed             chan struct{} // closed when memory is released; nil if no RPC is blocked
+	token             *largeReadToken
+	partialBytes      int64
+	partialByKeyspace map[uint32]int64
+	// waitingBytes is the total that blocked RPCs have asked for. It never exceeds maxQueuedBytes.
+	waitingBytes, maxWaitingBytes int64
+	freed                         chan struct{} // closed when memory is released; nil if no RPC is blocked
 }
 
-// New creates a Budget. Blocked RPCs may ask for maxWaitingBytes in total, and further ones are rejected. If
+// New creates a Budget. Blocked RPCs may ask for maxQueuedBytes in total, and further ones are rejected. If
 // activity is not nil, long reads are paced while its value keeps changing.
-func New(limitBytes, maxWantedBytes int64, served func() uint64) *Budget {
+func New(limitBytes, maxWaitingBytes int64, activity func() uint64) *Budget {
 	return &Budget{
-		limitBytes: limitBytes, maxWanted: maxWantedBytes, served: served, Wait: defaultWait,
-		held: map[client]int64{}, ofKeyspace: map[uint32]int64{}, begunOf: map[uint32]int64{},
+		limitBytes: limitBytes, maxWaitingBytes: maxWaitingBytes, activity: activity, Timeout: defaultTimeout,
+		bytesByClient: map[client]int64{}, bytesByKeyspace: map[uint32]int64{}, partialByKeyspace: map[uint32]int64{},
 	}
 }
 
 // MaxReservationBytes returns the most that a single RPC can reserve.
-func (b *Budget) LargestBytes() int64 { return b.limitBytes / 8 * 3 }
+func (b *Budget) MaxReservationBytes() int64 { return b.limitBytes / 8 * 3 }
 
 // UsedBytes returns the sum of all reservations.
 func (b *Budget) UsedBytes() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.used
+	return b.usedBytes
 }
 
 // client identifies a connection and the keyspace that it uses. Keyspace 0 is the default keyspace.
@@ -92,77 +92,77 @@ type client struct {
 }
 
 // largeReadToken is the exclusive right of one RPC to read a large response.
-type turn struct {
+type largeReadToken struct {
 	keyspace uint32
 	// protectedUntil is the earliest time at which another RPC may take the token.
-	safeUntil time.Time
+	protectedUntil time.Time
 	// preemptible is set while the holder is blocked and an RPC of another keyspace may take the token.
-	offered bool
+	preemptible bool
 }
 
 // reserve adds n bytes to a reservation. It blocks until memory is available, unless too many bytes are
 // already being waited for.
 func (b *Budget) reserve(d *Reservation, n int64) error {
-	freed, err := b.try(d, n, false)
+	freed, err := b.tryReserve(d, n, false)
 	if freed == nil {
 		return err
 	}
 	defer b.endWait(n)
-	wait := b.Wait
-	if d.held > 0 && d.held <= b.limitBytes/64 { // queued for the token behind other RPCs
+	wait := b.Timeout
+	if d.heldBytes > 0 && d.heldBytes <= b.limitBytes/64 { // queued for the token behind other RPCs
 		wait *= 10
 	}
 	timeout := time.NewTimer(wait)
 	defer timeout.Stop()
-	offer := b.offerTime(d)
+	preempt := b.preemptionTimer(d)
 	for freed != nil {
 		select {
 		case <-freed:
-		case <-offer:
-			b.offerTurn(d)
+		case <-preempt:
+			b.allowPreemption(d)
 		case <-timeout.C:
 			return rpctypes.ErrGRPCRequestTooManyRequests
 		case <-d.ctx.Done():
 			return context.Cause(d.ctx)
 		}
-		freed, _ = b.try(d, n, true)
+		freed, _ = b.tryReserve(d, n, true)
 	}
 	return nil
 }
 
 // tryReserve reserves n bytes if possible. Otherwise, it returns a channel that is closed when the caller
 // should retry. isRetry is false on the first attempt, which is the only one that can fail.
-func (b *Budget) try(d *Reservation, n int64, waits bool) (freed <-chan struct{}, err error) {
+func (b *Budget) tryReserve(d *Reservation, n int64, isRetry bool) (freed <-chan struct{}, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	needsTurn := d.held > 0 && (d.held+n > b.limitBytes/64 || !b.mayBegin(d.keyspace, n))
-	reads := b.hasTurn(d)
+	needsToken := d.heldBytes > 0 && (d.heldBytes+n > b.limitBytes/64 || !b.canReadWithoutToken(d.keyspace, n))
+	hasToken := b.holdsToken(d)
 	switch {
-	case !b.hasRoom(d.client, n):
-		if reads && b.held[d.client] > d.held { // the client has not read an earlier response yet
-			b.endReading(d)
+	case !b.withinLimits(d.client, n):
+		if hasToken && b.bytesByClient[d.client] > d.heldBytes { // the client has not read an earlier response yet
+			b.finishReading(d)
 		}
-	case needsTurn && !reads && !b.mayTakeTurn(d.keyspace):
+	case needsToken && !hasToken && !b.canTakeToken(d.keyspace):
 	default:
 		b.add(d.client, n)
 		switch {
-		case reads:
-			b.turn.offered = false
-		case needsTurn:
-			b.endReading(d)
-			d.turn = &turn{keyspace: d.keyspace, safeUntil: time.Now().Add(b.Wait / 10)}
-			b.turn = d.turn
-		case d.held > 0:
-			b.addBegun(d, n)
+		case hasToken:
+			b.token.preemptible = false
+		case needsToken:
+			b.finishReading(d)
+			d.token = &largeReadToken{keyspace: d.keyspace, protectedUntil: time.Now().Add(b.Timeout / 10)}
+			b.token = d.token
+		case d.heldBytes > 0:
+			b.addPartialBytes(d, n)
 		}
-		d.held += n
+		d.heldBytes += n
 		return nil, nil
 	}
-	if !waits {
-		if b.wanted+n > b.maxWanted {
+	if !isRetry {
+		if b.waitingBytes+n > b.maxWaitingBytes {
 			return nil, rpctypes.ErrGRPCRequestTooManyRequests
 		}
-		b.wanted += n
+		b.waitingBytes += n
 	}
 	if b.freed == nil {
 		b.freed = make(chan struct{})
@@ -170,67 +170,67 @@ func (b *Budget) try(d *Reservation, n int64, waits bool) (freed <-chan struct{}
 	return b.freed, nil
 }
 
-func (b *Budget) hasRoom(c client, n int64) bool {
-	free := b.limitBytes - b.used
-	if n > free || b.held[c]+n > max(b.limitBytes/64, free-b.limitBytes/4) {
+func (b *Budget) withinLimits(c client, n int64) bool {
+	free := b.limitBytes - b.usedBytes
+	if n > free || b.bytesByClient[c]+n > max(b.limitBytes/64, free-b.limitBytes/4) {
 		return false
 	}
-	return c.keyspace == 0 || b.ofKeyspace[c.keyspace]+n <= max(b.limitBytes/64, free-b.limitBytes/8)
+	return c.keyspace == 0 || b.bytesByKeyspace[c.keyspace]+n <= max(b.limitBytes/64, free-b.limitBytes/8)
 }
 
 // canReadWithoutToken reports whether an RPC that lacks the token may read n more bytes. The caller holds mu.
-func (b *Budget) mayBegin(keyspace uint32, n int64) bool {
-	free := b.limitBytes/8 - b.begun
-	return n <= free && (keyspace == 0 || b.begunOf[keyspace]+n <= free)
+func (b *Budget) canReadWithoutToken(keyspace uint32, n int64) bool {
+	free := b.limitBytes/8 - b.partialBytes
+	return n <= free && (keyspace == 0 || b.partialByKeyspace[keyspace]+n <= free)
 }
 
 // addPartialBytes accounts for bytes read without the token. A negative n releases them. The caller holds mu.
-func (b *Budget) addBegun(d *Reservation, n int64) {
-	d.begun += n
-	b.begun += n
-	if b.begunOf[d.keyspace] += n; b.begunOf[d.keyspace] <= 0 {
-		delete(b.begunOf, d.keyspace)
+func (b *Budget) addPartialBytes(d *Reservation, n int64) {
+	d.partialBytes += n
+	b.partialBytes += n
+	if b.partialByKeyspace[d.keyspace] += n; b.partialByKeyspace[d.keyspace] <= 0 {
+		delete(b.partialByKeyspace, d.keyspace)
 	}
 }
 
 // holdsToken reports whether the reservation holds the large-read token. The caller holds mu.
-func (b *Budget) hasTurn(d *Reservation) bool { return d.turn != nil && d.turn == b.turn }
+func (b *Budget) holdsToken(d *Reservation) bool { return d.token != nil && d.token == b.token }
 
 // canTakeToken reports whether an RPC of the given keyspace can take the token now. The caller holds mu.
-func (b *Budget) mayTakeTurn(keyspace uint32) bool {
-	return b.turn == nil || b.turn.offered && b.turn.keyspace != keyspace
+func (b *Budget) canTakeToken(keyspace uint32) bool {
+	return b.token == nil || b.token.preemptible && b.token.keyspace != keyspace
 }
 
 // preemptionTimer returns a channel that fires when a blocked token holder must make its token preemptible.
 // It returns nil if the reservation does not hold the token.
-func (b *Budget) offerTime(d *Reservation) <-chan time.Time {
+func (b *Budget) preemptionTimer(d *Reservation) <-chan time.Time {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.hasTurn(d) {
+	if !b.holdsToken(d) {
 		return nil
 	}
-	return time.After(time.Until(d.turn.safeUntil))
+	return time.After(time.Until(d.token.protectedUntil))
 }
 
 // allowPreemption lets other keyspaces take the token from a blocked holder, provided that other RPCs of the
 // holder's keyspace hold memory.
-func (b *Budget) offerTurn(d *Reservation) {
+func (b *Budget) allowPreemption(d *Reservation) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.hasTurn(d) && b.ofKeyspace[d.keyspace] > d.held {
-		b.turn.offered = true
+	if b.holdsToken(d) && b.bytesByKeyspace[d.keyspace] > d.heldBytes {
+		b.token.preemptible = true
 		b.wake()
 	}
 }
 
 // finishReading releases the token and the reservation's share of partialBytes. The caller holds mu.
-func (b *Budget) endReading(d *Reservation) {
-	if b.hasTurn(d) {
-		b.turn = nil
-	} else if d.begun == 0 {
+func (b *Budget) finishReading(d *Reservation) {
+	if b.holdsToken(d) {
+		b.token = nil
+	} else if d.partialBytes == 0 {
 		return
 	}
-	b.addBegun(d, -d.begun)
+	b.addPartialBytes(d, -d.partialBytes)
 	b.wake()
 }
 
@@ -245,18 +245,18 @@ func (b *Budget) wake() {
 func (b *Budget) endWait(n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.wanted -= n
+	b.waitingBytes -= n
 }
 
 // add accounts for n bytes without checking any limit. A negative n releases bytes. The caller holds mu.
 func (b *Budget) add(c client, n int64) {
-	b.used += n
-	if b.held[c] += n; b.held[c] <= 0 {
-		delete(b.held, c)
+	b.usedBytes += n
+	if b.bytesByClient[c] += n; b.bytesByClient[c] <= 0 {
+		delete(b.bytesByClient, c)
 	}
 	if c.keyspace != 0 {
-		if b.ofKeyspace[c.keyspace] += n; b.ofKeyspace[c.keyspace] <= 0 {
-			delete(b.ofKeyspace, c.keyspace)
+		if b.bytesByKeyspace[c.keyspace] += n; b.bytesByKeyspace[c.keyspace] <= 0 {
+			delete(b.bytesByKeyspace, c.keyspace)
 		}
 	}
 	if n < 0 {

@@ -13,37 +13,37 @@ import (
 )
 
 // Connections that never release memory leave some for later connections.
-func TestBudgetLeavesRoom(t *testing.T) {
+func TestConnectionsCannotExhaustBudget(t *testing.T) {
 	b := New(1<<20, 1<<20, nil)
-	b.Wait = time.Nanosecond
+	b.Timeout = time.Nanosecond
 	for i := range 20 {
-		conn := b.ReservationOf(t.Context(), fmt.Sprint(i))
+		conn := b.NewReservationForConn(t.Context(), fmt.Sprint(i))
 		for b.reserve(&conn, 1<<10) == nil {
 		}
-		if conn.held < 16<<10 {
-			t.Errorf("connection %d got %d bytes", i, conn.held)
+		if conn.heldBytes < 16<<10 {
+			t.Errorf("connection %d got %d bytes", i, conn.heldBytes)
 		}
-		conn.HandOver(int(conn.held)) // it is never sent
+		conn.Detach(int(conn.heldBytes)) // it is never sent
 	}
-	if b.used > b.limitBytes {
-		t.Errorf("%d bytes are used of %d", b.used, b.limitBytes)
+	if b.usedBytes > b.limitBytes {
+		t.Errorf("%d bytes are used of %d", b.usedBytes, b.limitBytes)
 	}
 }
 
 // Many clients of one keyspace that do not read their responses leave memory for other keyspaces.
-func TestKeyspaceLeavesRoom(t *testing.T) {
+func TestKeyspaceCannotExhaustBudget(t *testing.T) {
 	b := New(1<<20, 1<<20, nil)
-	b.Wait = time.Nanosecond
+	b.Timeout = time.Nanosecond
 	for i := range 200 {
-		d := b.ReservationOf(t.Context(), fmt.Sprint(i))
-		d.In(1)
+		d := b.NewReservationForConn(t.Context(), fmt.Sprint(i))
+		d.SetKeyspace(1)
 		for b.reserve(&d, 1<<10) == nil {
 		}
-		d.HandOver(int(d.held)) // it is never sent
+		d.Detach(int(d.heldBytes)) // it is never sent
 	}
 	for conn, keyspace := range map[string]uint32{"of another keyspace": 2, "of the default keyspace": 0} {
-		d := b.ReservationOf(t.Context(), conn)
-		d.In(keyspace)
+		d := b.NewReservationForConn(t.Context(), conn)
+		d.SetKeyspace(keyspace)
 		if err := b.reserve(&d, 100<<10); err != nil {
 			t.Errorf("no room for a client %s: %v", conn, err)
 		}
@@ -51,7 +51,7 @@ func TestKeyspaceLeavesRoom(t *testing.T) {
 }
 
 // Large ranges that do not fit together are read sequentially, and none fails.
-func TestLargeAnswersFinish(t *testing.T) {
+func TestLargeResponsesFinish(t *testing.T) {
 	const limit = 200 << 20
 	for _, tc := range []struct {
 		keyspaces  int // 0: only the default one
@@ -66,25 +66,25 @@ func TestLargeAnswersFinish(t *testing.T) {
 			var running sync.WaitGroup
 			for i := range tc.lists {
 				running.Go(func() {
-					d := b.ReservationOf(t.Context(), fmt.Sprint(i))
+					d := b.NewReservationForConn(t.Context(), fmt.Sprint(i))
 					if tc.keyspaces > 0 {
-						d.In(uint32(1 + i%tc.keyspaces))
+						d.SetKeyspace(uint32(1 + i%tc.keyspaces))
 					}
 					for range tc.bytesOfOne >> 20 {
 						if err := d.Grow(1 << 20); err != nil {
-							t.Errorf("%+v: list %d has %d MiB: %v", tc, i, d.held>>20, err)
+							t.Errorf("%+v: list %d has %d MiB: %v", tc, i, d.heldBytes>>20, err)
 							break
 						}
 						time.Sleep(time.Millisecond) // reads
 					}
-					answer := d.HandOver(tc.bytesOfOne)
+					answer := d.Detach(tc.bytesOfOne)
 					time.Sleep(50 * time.Millisecond) // sends
 					answer.Release()
 				})
 			}
 			running.Wait()
-			if b.UsedBytes() != 0 || b.turn != nil || b.begun != 0 || len(b.begunOf) != 0 {
-				t.Errorf("%+v: %d bytes are used at last, %d begun, %v; the turn: %+v", tc, b.UsedBytes(), b.begun, b.begunOf, b.turn)
+			if b.UsedBytes() != 0 || b.token != nil || b.partialBytes != 0 || len(b.partialByKeyspace) != 0 {
+				t.Errorf("%+v: %d bytes are used at last, %d begun, %v; the turn: %+v", tc, b.UsedBytes(), b.partialBytes, b.partialByKeyspace, b.token)
 			}
 		})
 	}
@@ -92,18 +92,18 @@ func TestLargeAnswersFinish(t *testing.T) {
 
 // A client that does not read its first response cannot finish a second one. It loses the token, so that
 // others can proceed.
-func TestSlowClientLosesItsTurn(t *testing.T) {
+func TestSlowClientLosesToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(200<<20, 200<<20, nil)
 		list := func(conn string, size int) (*Reservation, error) {
-			d := b.ReservationOf(t.Context(), conn)
+			d := b.NewReservationForConn(t.Context(), conn)
 			defer d.Release()
 			for range size >> 20 {
 				if err := d.Grow(1 << 20); err != nil {
 					return nil, err
 				}
 			}
-			return d.HandOver(size), nil
+			return d.Detach(size), nil
 		}
 		first, err := list("slow", 60<<20)
 		if err != nil {
@@ -124,20 +124,20 @@ func TestSlowClientLosesItsTurn(t *testing.T) {
 
 // readList reserves a response in chunks of 64 KiB.
 func readList(ctx context.Context, b *Budget, keyspace uint32, conn string, size int) (*Reservation, error) {
-	d := b.ReservationOf(ctx, conn)
-	d.In(keyspace)
+	d := b.NewReservationForConn(ctx, conn)
+	d.SetKeyspace(keyspace)
 	defer d.Release()
 	for range size >> 16 {
 		if err := d.Grow(1 << 16); err != nil {
 			return nil, err
 		}
 	}
-	return d.HandOver(size), nil
+	return d.Detach(size), nil
 }
 
 // A keyspace with an unread response cannot finish its next range. Other keyspaces do not have to wait for
 // that range to fail.
-func TestKeyspaceLosesItsTurn(t *testing.T) {
+func TestBlockedKeyspaceLosesToken(t *testing.T) {
 	for name, unreadBytes := range map[string]int{"the keyspace's share": 60 << 20, "the connection's share": 10 << 20} {
 		synctest.Test(t, func(t *testing.T) {
 			b := New(200<<20, 200<<20, nil)
@@ -153,7 +153,7 @@ func TestKeyspaceLosesItsTurn(t *testing.T) {
 			synctest.Wait() // it holds the token and blocks on the budget
 			began := time.Now()
 			other, err := readList(t.Context(), b, 2, "other", 20<<20)
-			if took := time.Since(began); err != nil || took > defaultWait/10 {
+			if took := time.Since(began); err != nil || took > defaultTimeout/10 {
 				t.Fatalf("%s: the list of another keyspace took %s: %v", name, took, err)
 			}
 			other.Release()
@@ -166,10 +166,10 @@ func TestKeyspaceLosesItsTurn(t *testing.T) {
 }
 
 // The blocked ranges of one keyspace do not make the short ranges of another wait for the token.
-func TestShortListNeedsNoTurn(t *testing.T) {
+func TestShortListNeedsNoToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(200<<20, 200<<20, nil)
-		reading := b.ReservationOf(t.Context(), "reading")
+		reading := b.NewReservationForConn(t.Context(), "reading")
 		if err := errors.Join(reading.Grow(1<<20), reading.Grow(4<<20)); err != nil { // it holds the token
 			t.Fatal(err)
 		}
@@ -193,7 +193,7 @@ func TestLongListsPause(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			served := 0
 			b := New(1<<30, 1<<30, func() uint64 { return uint64(served) })
-			list, paused := b.ReservationOf(t.Context(), "a"), time.Duration(0)
+			list, paused := b.NewReservationForConn(t.Context(), "a"), time.Duration(0)
 			for range tc.pieces {
 				time.Sleep(time.Millisecond) // reads
 				served += tc.others
@@ -213,11 +213,11 @@ func TestLongListsPause(t *testing.T) {
 func TestBudgetWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(1000, 1000, nil)
-		call := b.ReservationOf(t.Context(), "a")
-		first := call.HandOver(900)
+		call := b.NewReservationForConn(t.Context(), "a")
+		first := call.Detach(900)
 		got := make(chan error, 1)
 		reserve := func(ctx context.Context, conn string, n int64) error {
-			d := b.ReservationOf(ctx, conn)
+			d := b.NewReservationForConn(ctx, conn)
 			return b.reserve(&d, n)
 		}
 		go func() { got <- reserve(t.Context(), "b", 300) }()
@@ -232,7 +232,7 @@ func TestBudgetWaits(t *testing.T) {
 			t.Errorf("after there was room: %v", err)
 		}
 		began := time.Now()
-		if err := reserve(t.Context(), "d", 800); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) || time.Since(began) != defaultWait {
+		if err := reserve(t.Context(), "d", 800); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) || time.Since(began) != defaultTimeout {
 			t.Errorf("without room: %v after %s", err, time.Since(began))
 		}
 		ctx, cancel := context.WithCancel(t.Context())
@@ -240,12 +240,12 @@ func TestBudgetWaits(t *testing.T) {
 		if err := reserve(ctx, "d", 800); !errors.Is(err, context.Canceled) {
 			t.Errorf("cancelled: %v", err)
 		}
-		over := b.ReservationOf(ctx, "d")
+		over := b.NewReservationForConn(ctx, "d")
 		if err := over.Grow(1); !errors.Is(err, context.Canceled) {
 			t.Errorf("the read of a call that is over: %v", err)
 		}
-		if b.used != 300 || b.wanted != 0 || len(b.held) != 1 {
-			t.Errorf("used %d, wanted %d, held %v", b.used, b.wanted, b.held)
+		if b.usedBytes != 300 || b.waitingBytes != 0 || len(b.bytesByClient) != 1 {
+			t.Errorf("used %d, wanted %d, held %v", b.usedBytes, b.waitingBytes, b.bytesByClient)
 		}
 	})
 }

@@ -16,7 +16,7 @@ const (
 	// ReadCPUShare is the fraction of time that a long read may run while other requests are being served.
 	// Without pacing, a Kubernetes control plane that lists 160 MB of objects at startup quadruples the p99
 	// write latency of other clients.
-	ReadShare = 0.5
+	ReadCPUShare = 0.5
 )
 
 // Reservation is the part of a Budget that one RPC holds. Release may be called from any goroutine, and more
@@ -31,24 +31,24 @@ type Reservation struct {
 	reserved bool
 	// pacer is nil until size exceeds unpacedBytes.
 	pacer *pace.Pacer
-	// b.mu guards heldBytes, partialBytes and token. partialBytes is this RPC's share of b.partialBytes.
+	// b.mu guards arenaBytes, partialBytes and token. partialBytes is this RPC's share of b.partialBytes.
 	// token is the last token that this RPC acquired, and is valid only while it equals b.token.
-	held, begun int64
-	turn        *turn
+	heldBytes, partialBytes int64
+	token                   *largeReadToken
 }
 
 // NewReservation returns an empty reservation for the gRPC call in ctx.
-func (b *Budget) Reservation(ctx context.Context) Reservation { return Reservation{b: b, ctx: ctx} }
+func (b *Budget) NewReservation(ctx context.Context) Reservation { return Reservation{b: b, ctx: ctx} }
 
 // NewReservationForConn returns an empty reservation for a request on the connection with the remote address
 // conn.
-func (b *Budget) ReservationOf(ctx context.Context, conn string) Reservation {
+func (b *Budget) NewReservationForConn(ctx context.Context, conn string) Reservation {
 	return Reservation{b: b, ctx: ctx, client: client{conn: conn}}
 }
 
 // SetKeyspace attributes the reservation to a keyspace other than the default one. It must be called before
 // Grow.
-func (d *Reservation) In(keyspace uint32) { d.keyspace = keyspace }
+func (d *Reservation) SetKeyspace(keyspace uint32) { d.keyspace = keyspace }
 
 // SizeBytes returns the sum of all calls to Grow.
 func (d *Reservation) SizeBytes() int64 { return d.size }
@@ -60,7 +60,7 @@ func (d *Reservation) Grow(sizeBytes int) error { return d.GrowUpTo(0, sizeBytes
 
 // GrowUpTo is like Grow, but allows a total of maxBytes even if that exceeds MaxReservationBytes. The excess
 // is accounted for only by Detach.
-func (d *Reservation) GrowUpTo(mostBytes int64, sizeBytes int) error {
+func (d *Reservation) GrowUpTo(maxBytes int64, sizeBytes int) error {
 	if d == nil {
 		return nil
 	}
@@ -68,16 +68,16 @@ func (d *Reservation) GrowUpTo(mostBytes int64, sizeBytes int) error {
 		return context.Cause(d.ctx)
 	}
 	d.size += int64(sizeBytes)
-	if d.size <= FreeBytes {
+	if d.size <= ExemptBytes {
 		return nil
 	}
-	if most := max(mostBytes, d.b.LargestBytes()); d.size > most {
-		return tooLarge(d.size, most)
+	if limit := max(maxBytes, d.b.MaxReservationBytes()); d.size > limit {
+		return errTooLarge(d.size, limit)
 	}
-	d.findConnection()
+	d.resolveConn()
 	d.reserved = true
-	// Reading heldBytes without the lock is safe, because no other goroutine changes it before the RPC ends.
-	if err := d.b.reserve(d, min(d.size, d.b.LargestBytes())-d.held); err != nil {
+	// Reading arenaBytes without the lock is safe, because no other goroutine changes it before the RPC ends.
+	if err := d.b.reserve(d, min(d.size, d.b.MaxReservationBytes())-d.heldBytes); err != nil {
 		return err
 	}
 	return d.pause()
@@ -85,11 +85,11 @@ func (d *Reservation) GrowUpTo(mostBytes int64, sizeBytes int) error {
 
 // pause yields to other requests during a long read.
 func (d *Reservation) pause() error {
-	if d.b.served == nil || d.size <= unpacedBytes {
+	if d.b.activity == nil || d.size <= unpacedBytes {
 		return nil
 	}
 	if d.pacer == nil {
-		d.pacer = pace.NewCrowded(ReadShare, d.b.served)
+		d.pacer = pace.NewLingering(ReadCPUShare, d.b.activity)
 	}
 	if d.pacer.Pause(d.ctx) != nil {
 		return context.Cause(d.ctx)
@@ -100,14 +100,14 @@ func (d *Reservation) pause() error {
 // Detach moves the reserved bytes into a new reservation of exactly sizeBytes, even if that exceeds the
 // budget, and leaves d empty. The new reservation does not refer to the RPC's context, so it can outlive the
 // handler.
-func (d *Reservation) HandOver(sizeBytes int) *Reservation {
-	d.findConnection()
+func (d *Reservation) Detach(sizeBytes int) *Reservation {
+	d.resolveConn()
 	d.b.mu.Lock()
 	defer d.b.mu.Unlock()
-	d.b.add(d.client, int64(sizeBytes)-d.held)
-	d.b.endReading(d)
-	d.held = 0
-	return &Reservation{b: d.b, client: d.client, held: int64(sizeBytes), reserved: true}
+	d.b.add(d.client, int64(sizeBytes)-d.heldBytes)
+	d.b.finishReading(d)
+	d.heldBytes = 0
+	return &Reservation{b: d.b, client: d.client, heldBytes: int64(sizeBytes), reserved: true}
 }
 
 // Release returns all reserved bytes to the budget.
@@ -117,10 +117,10 @@ func (d *Reservation) Release() {
 	}
 	d.b.mu.Lock()
 	defer d.b.mu.Unlock()
-	d.b.endReading(d)
-	if d.held != 0 {
-		d.b.add(d.client, -d.held)
-		d.held = 0
+	d.b.finishReading(d)
+	if d.heldBytes != 0 {
+		d.b.add(d.client, -d.heldBytes)
+		d.heldBytes = 0
 	}
 }
 
@@ -135,7 +135,7 @@ func (d *Reservation) Reset() {
 
 // resolveConn looks up the remote address of the RPC. This is done lazily, because most RPCs are too small to
 // need it.
-func (d *Reservation) findConnection() {
+func (d *Reservation) resolveConn() {
 	if d.conn != "" {
 		return
 	}
@@ -145,6 +145,6 @@ func (d *Reservation) findConnection() {
 }
 
 // errTooLarge returns gRPC's own error text for a response that can never fit into the budget.
-func tooLarge(size, limit int64) error {
+func errTooLarge(size, limit int64) error {
 	return status.Errorf(codes.ResourceExhausted, "grpc: trying to send message larger than max (%d vs. %d)", size, limit)
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // Requests holds etcd's request metrics. It is safe for concurrent use.
-type Calls struct {
+type Requests struct {
 	// Hash, HashRev and Snapshot record the duration of Hash, HashKV and Snapshot RPCs in seconds.
 	Hash, HashRev, Snapshot prometheus.Histogram
 
@@ -26,16 +26,16 @@ type Calls struct {
 	duration *prometheus.HistogramVec
 	// observersByType caches two observers of duration per request type: [0] for failures and [1] for
 	// successes. Looking them up by label would cost more than the observation.
-	types       sync.Map
-	ranges      *prometheus.HistogramVec
-	rangeOK     prometheus.Observer
-	rangeFailed prometheus.Observer
-	broken      *prometheus.CounterVec
-	watch       watchMetrics
+	observersByType sync.Map
+	rangeDuration   *prometheus.HistogramVec
+	rangeOK         prometheus.Observer
+	rangeFailed     prometheus.Observer
+	streamFailures  *prometheus.CounterVec
+	watch           watchMetrics
 
 	versions clientVersions
 	// countersByKind caches the request counters by RPC kind and client version.
-	kinds sync.Map
+	countersByKind sync.Map
 }
 
 // watchMetrics records how long it takes to send responses on a watch stream.
@@ -53,64 +53,64 @@ func histogramOptions(name, help string, start float64, buckets int) prometheus.
 }
 
 // NewRequests creates the metrics. They are not exposed until Register is called.
-func NewCalls() *Calls {
-	c := &Calls{
+func NewRequests() *Requests {
+	c := &Requests{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "etcd_server_client_requests_total", Help: "The total number of client requests per client version.",
 		}, []string{"type", "client_api_version"}),
 		duration: prometheus.NewHistogramVec(histogramOptions("etcd_server_request_duration_seconds",
 			"Response latency distribution in seconds for each type.", 0.001, 14), []string{"type", "success"}),
-		ranges: prometheus.NewHistogramVec(histogramOptions("etcd_server_range_duration_seconds",
+		rangeDuration: prometheus.NewHistogramVec(histogramOptions("etcd_server_range_duration_seconds",
 			"The latency distribution of range reads, excluding the wait for a linearizable read.", 0.0001, 20), []string{"success"}),
 		Hash:     histogram("etcd_mvcc_hash_duration_seconds", "The latency distribution of storage hash operation.", 0.01, 15),
 		HashRev:  histogram("etcd_mvcc_hash_rev_duration_seconds", "The latency distribution of storage hash by revision operation.", 0.01, 15),
 		Snapshot: histogram("etcd_disk_backend_snapshot_duration_seconds", "The latency distribution of snapshots sent to clients.", 0.01, 17),
-		broken: prometheus.NewCounterVec(prometheus.CounterOpts{
+		streamFailures: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "etcd_network_server_stream_failures_total", Help: "The total number of stream failures from the local server.",
 		}, []string{"Type", "API"}),
 		watch: watchMetrics{
-			events:   sendLoop("watch_stream_duration_seconds", "the events of a watch response"),
-			perEvent: sendLoop("watch_stream_duration_per_event_seconds", "the events of a watch response, per event"),
-			control:  sendLoop("control_stream_duration_seconds", "the response to a watch create or cancel request"),
-			progress: sendLoop("progress_duration_seconds", "a watch progress notification"),
+			events:   watchSendHistogram("watch_stream_duration_seconds", "the events of a watch response"),
+			perEvent: watchSendHistogram("watch_stream_duration_per_event_seconds", "the events of a watch response, per event"),
+			control:  watchSendHistogram("control_stream_duration_seconds", "the response to a watch create or cancel request"),
+			progress: watchSendHistogram("progress_duration_seconds", "a watch progress notification"),
 		},
 	}
-	c.rangeOK, c.rangeFailed = c.ranges.WithLabelValues("true"), c.ranges.WithLabelValues("false")
+	c.rangeOK, c.rangeFailed = c.rangeDuration.WithLabelValues("true"), c.rangeDuration.WithLabelValues("false")
 	return c
 }
 
-func sendLoop(name, what string) prometheus.Histogram {
+func watchSendHistogram(name, what string) prometheus.Histogram {
 	return histogram("etcd_debugging_server_watch_send_loop_"+name, "Time in seconds taken to send "+what+".", 0.001, 14)
 }
 
 // Register adds the metrics to a registry.
-func (c *Calls) Register(r *prometheus.Registry) error {
-	return errors.Join(r.Register(c.requests), r.Register(c.duration), r.Register(c.ranges), r.Register(c.Hash),
-		r.Register(c.HashRev), r.Register(c.Snapshot), r.Register(c.broken), r.Register(c.watch.events),
+func (c *Requests) Register(r *prometheus.Registry) error {
+	return errors.Join(r.Register(c.requests), r.Register(c.duration), r.Register(c.rangeDuration), r.Register(c.Hash),
+		r.Register(c.HashRev), r.Register(c.Snapshot), r.Register(c.streamFailures), r.Register(c.watch.events),
 		r.Register(c.watch.perEvent), r.Register(c.watch.control), r.Register(c.watch.progress))
 }
 
 // Counter returns the request counter for an RPC kind ("unary" or "stream") and the API version in the
 // client's metadata.
-func (c *Calls) Counter(kind string, version []string) prometheus.Counter {
+func (c *Requests) Counter(kind string, version []string) prometheus.Counter {
 	key := [2]string{kind, c.versions.label(version)}
-	n, known := c.kinds.Load(key)
+	n, known := c.countersByKind.Load(key)
 	if !known {
-		n, _ = c.kinds.LoadOrStore(key, c.requests.WithLabelValues(key[0], key[1]))
+		n, _ = c.countersByKind.LoadOrStore(key, c.requests.WithLabelValues(key[0], key[1]))
 	}
 	return n.(prometheus.Counter)
 }
 
 // ObserveProposal records the latency of a request that was proposed as a command of the given kind.
-func (c *Calls) Proposed(kind state.Kind, took time.Duration, err error) {
-	c.Answered(commandNames[kind], took, err)
+func (c *Requests) ObserveProposal(kind state.Kind, took time.Duration, err error) {
+	c.ObserveRequest(commandNames[kind], took, err)
 }
 
 // ObserveRequest records the latency of a request. name is etcd's name for the request type.
-func (c *Calls) Answered(name string, took time.Duration, err error) {
-	o, known := c.types.Load(name)
+func (c *Requests) ObserveRequest(name string, took time.Duration, err error) {
+	o, known := c.observersByType.Load(name)
 	if !known {
-		o, _ = c.types.LoadOrStore(name, &[2]prometheus.Observer{c.duration.WithLabelValues(name, "false"), c.duration.WithLabelValues(name, "true")})
+		o, _ = c.observersByType.LoadOrStore(name, &[2]prometheus.Observer{c.duration.WithLabelValues(name, "false"), c.duration.WithLabelValues(name, "true")})
 	}
 	succeeded := 0
 	if err == nil {
@@ -120,7 +120,7 @@ func (c *Calls) Answered(name string, took time.Duration, err error) {
 }
 
 // ObserveRange records the time that a Range spent reading from the store.
-func (c *Calls) Ranged(took time.Duration, err error) {
+func (c *Requests) ObserveRange(took time.Duration, err error) {
 	o := c.rangeOK
 	if err != nil {
 		o = c.rangeFailed
@@ -130,14 +130,14 @@ func (c *Calls) Ranged(took time.Duration, err error) {
 
 // ObserveStreamError counts a failed send or receive on a stream. It ignores a nil error, and errors after
 // the client has canceled the stream.
-func (c *Calls) StreamEnded(ctx context.Context, direction, api string, err error) {
+func (c *Requests) ObserveStreamError(ctx context.Context, direction, api string, err error) {
 	if err != nil && ctx.Err() == nil {
-		c.broken.WithLabelValues(direction, api).Inc()
+		c.streamFailures.WithLabelValues(direction, api).Inc()
 	}
 }
 
 // ObserveWatchSend records how long it took to send a watch response.
-func (c *Calls) WatchSent(r watch.Response, took time.Duration) {
+func (c *Requests) ObserveWatchSend(r watch.Response, took time.Duration) {
 	s := took.Seconds()
 	switch {
 	case len(r.Parts) > 0:
@@ -159,15 +159,15 @@ type clientVersions struct {
 	known map[string]struct{}
 }
 
-func (c *clientVersions) label(said []string) string {
-	if len(said) == 0 {
+func (c *clientVersions) label(reported []string) string {
+	if len(reported) == 0 {
 		return "unknown"
 	}
 	c.mu.RLock()
-	_, known := c.known[said[0]]
+	_, known := c.known[reported[0]]
 	c.mu.RUnlock()
 	if known {
-		return said[0]
+		return reported[0]
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -177,8 +177,8 @@ func (c *clientVersions) label(said []string) string {
 	if c.known == nil {
 		c.known = map[string]struct{}{}
 	}
-	c.known[said[0]] = struct{}{}
-	return said[0]
+	c.known[reported[0]] = struct{}{}
+	return reported[0]
 }
 
 // commandNames maps command kinds to etcd's names for the request types.

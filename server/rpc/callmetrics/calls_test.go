@@ -14,7 +14,7 @@ import (
 
 // However many versions clients make up, there are only a few labels.
 func TestClientVersionsAreBounded(t *testing.T) {
-	c := NewCalls()
+	c := NewRequests()
 	c.Counter("unary", nil).Inc()
 	for i := range 10 * maxClientVersions {
 		c.Counter("unary", []string{fmt.Sprint("3.", i)}).Inc()
@@ -29,13 +29,13 @@ func TestClientVersionsAreBounded(t *testing.T) {
 
 // A stream that its client ends has not failed.
 func TestStreamFailures(t *testing.T) {
-	c := NewCalls()
+	c := NewRequests()
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	c.StreamEnded(t.Context(), "send", "watch", errors.New("broken pipe"))
-	c.StreamEnded(ended, "send", "watch", errors.New("cancelled"))
-	c.StreamEnded(t.Context(), "send", "watch", nil)
-	if n := testutil.ToFloat64(c.broken.WithLabelValues("send", "watch")); n != 1 {
+	c.ObserveStreamError(t.Context(), "send", "watch", errors.New("broken pipe"))
+	c.ObserveStreamError(ended, "send", "watch", errors.New("cancelled"))
+	c.ObserveStreamError(t.Context(), "send", "watch", nil)
+	if n := testutil.ToFloat64(c.streamFailures.WithLabelValues("send", "watch")); n != 1 {
 		t.Errorf("%v streams failed, want 1", n)
 	}
 }
@@ -52,12 +52,12 @@ func TestRequestTypesHaveNames(t *testing.T) {
 
 // Measuring a call allocates nothing.
 func TestCallMetricsAllocateNothing(t *testing.T) {
-	c := NewCalls()
+	c := NewRequests()
 	version := []string{"3.7"}
 	begin := time.Now()
 	n := testing.AllocsPerRun(100, func() {
-		c.Answered("Put", time.Since(begin), nil)
-		c.Ranged(time.Since(begin), nil)
+		c.ObserveRequest("Put", time.Since(begin), nil)
+		c.ObserveRange(time.Since(begin), nil)
 		c.Counter("unary", version).Inc()
 	})
 	if n != 0 {
@@ -66,12 +66,12 @@ func TestCallMetricsAllocateNothing(t *testing.T) {
 }
 
 func BenchmarkCallMetrics(b *testing.B) {
-	c := NewCalls()
+	c := NewRequests()
 	version := []string{"3.7"}
 	for b.Loop() {
 		c.Counter("unary", version).Inc()
 		begin := time.Now()
-		c.Ranged(time.Since(begin), nil)
-		c.Answered("Range", time.Since(begin), nil)
+		c.ObserveRange(time.Since(begin), nil)
+		c.ObserveRequest("Range", time.Since(begin), nil)
 	}
 }

@@ -15,7 +15,7 @@ import (
 // Methods resolves each method's counters in advance.
 type Methods struct {
 	started, handled, received, sent *prometheus.CounterVec
-	seconds                          *prometheus.HistogramVec // nil if histograms are disabled
+	latency                          *prometheus.HistogramVec // nil if histograms are disabled
 	// methods is keyed by full method name. Add fills it before the first RPC, and it is read-only
 	// afterwards.
 	methods map[string]*Method
@@ -28,9 +28,9 @@ type Method struct {
 	Started, Received, Sent prometheus.Counter
 
 	labels    []string
-	all       *Methods
+	parent    *Methods
 	succeeded prometheus.Counter
-	seconds   prometheus.Observer // may be nil
+	latency   prometheus.Observer // may be nil
 }
 
 // NewMethods creates the metrics. histograms enables the latency histogram.
@@ -46,7 +46,7 @@ func NewMethods(histograms bool) *Methods {
 		methods:  map[string]*Method{},
 	}
 	if histograms {
-		m.seconds = prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		m.latency = prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "grpc_server_handling_seconds", Buckets: prometheus.DefBuckets,
 			Help: "Histogram of response latency (seconds) of gRPC that had been application-level handled by the server.",
 		}, []string{"grpc_type", "grpc_service", "grpc_method"})
@@ -57,8 +57,8 @@ func NewMethods(histograms bool) *Methods {
 // Register adds the metrics to a registry.
 func (m *Methods) Register(r *prometheus.Registry) error {
 	err := errors.Join(r.Register(m.started), r.Register(m.handled), r.Register(m.received), r.Register(m.sent))
-	if m.seconds != nil {
-		err = errors.Join(err, r.Register(m.seconds))
+	if m.latency != nil {
+		err = errors.Join(err, r.Register(m.latency))
 	}
 	return err
 }
@@ -70,7 +70,7 @@ func (m *Methods) Add(services map[string]grpc.ServiceInfo) {
 		for _, method := range info.Methods {
 			name := "/" + service + "/" + method.Name
 			if m.methods[name] == nil {
-				m.methods[name] = m.counters(methodType(method), service, method.Name)
+				m.methods[name] = m.newMethod(methodType(method), service, method.Name)
 				m.methods[name].Name = name
 			}
 		}
@@ -92,9 +92,9 @@ func methodType(m grpc.MethodInfo) string {
 	return "unary"
 }
 
-func (m *Methods) counters(labels ...string) *Method {
+func (m *Methods) newMethod(labels ...string) *Method {
 	c := &Method{
-		labels: labels, all: m,
+		labels: labels, parent: m,
 		Started: m.started.WithLabelValues(labels...), Received: m.received.WithLabelValues(labels...), Sent: m.sent.WithLabelValues(labels...),
 	}
 	for code := codes.OK; code <= codes.Unauthenticated; code++ {
@@ -103,14 +103,14 @@ func (m *Methods) counters(labels ...string) *Method {
 			c.succeeded = handled
 		}
 	}
-	if m.seconds != nil {
-		c.seconds = m.seconds.WithLabelValues(labels...)
+	if m.latency != nil {
+		c.latency = m.latency.WithLabelValues(labels...)
 	}
 	return c
 }
 
 // ObserveHandled records the status code and latency of a finished RPC.
-func (c *Method) Ended(took time.Duration, err error) {
+func (c *Method) ObserveHandled(took time.Duration, err error) {
 	if err == nil {
 		c.succeeded.Inc()
 	} else {
@@ -118,10 +118,10 @@ func (c *Method) Ended(took time.Duration, err error) {
 		if !ok {
 			s = status.FromContextError(err)
 		}
-		c.all.handled.WithLabelValues(append(c.labels[:3:3], s.Code().String())...).Inc()
+		c.parent.handled.WithLabelValues(append(c.labels[:3:3], s.Code().String())...).Inc()
 	}
-	if c.seconds != nil {
-		c.seconds.Observe(took.Seconds())
+	if c.latency != nil {
+		c.latency.Observe(took.Seconds())
 	}
 }
 
@@ -131,7 +131,7 @@ func (m *Methods) CountStream(srv any, stream grpc.ServerStream, method string, 
 	begin := time.Now()
 	c.Started.Inc()
 	err := next(srv, &countedStream{stream, c})
-	c.Ended(time.Since(begin), err)
+	c.ObserveHandled(time.Since(begin), err)
 	return err
 }
 

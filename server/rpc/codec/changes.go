@@ -16,16 +16,16 @@ var (
 
 // canSendRowsInPlace reports whether a keyspace's rows are sent without copying. Rows that use only a small
 // part of their buffer are copied, because the budget accounts only for their length.
-func hasManyRows(k *metastorepb.KeyspaceChanges) bool {
-	return len(k.Rows) > budget.FreeBytes && cap(k.Rows) <= 4*len(k.Rows)
+func canSendRowsInPlace(k *metastorepb.KeyspaceChanges) bool {
+	return len(k.Rows) > budget.ExemptBytes && cap(k.Rows) <= 4*len(k.Rows)
 }
 
 // marshalChanges encodes a response in which canSendRowsInPlace holds for some keyspace. Those rows are sent
 // in place, and their buffers are recycled afterwards. Copying them would double the cost of an archiver to a
 // busy member (make bench WORKLOAD=changes).
-func (r *reserved) marshalChanges(m *metastorepb.ChangesResponse) (out mem.BufferSlice, err error) {
+func (r *largeResponse) marshalChanges(m *metastorepb.ChangesResponse) (out mem.BufferSlice, err error) {
 	keyspaces := m.Keyspaces
-	r.m, r.encoded, m.Keyspaces = nil, true, nil
+	r.m, r.preEncoded, m.Keyspaces = nil, true, nil
 	b, err := proto.Marshal(m)
 	for _, k := range keyspaces {
 		if err != nil {
@@ -33,21 +33,21 @@ func (r *reserved) marshalChanges(m *metastorepb.ChangesResponse) (out mem.Buffe
 		}
 		b = protowire.AppendVarint(protowire.AppendTag(b, keyspacesField, protowire.BytesType), uint64(proto.Size(k)))
 		var rows []byte
-		if hasManyRows(k) {
+		if canSendRowsInPlace(k) {
 			rows, k.Rows = k.Rows, nil
 		}
 		if b, err = (proto.MarshalOptions{}).MarshalAppend(b, k); rows != nil {
 			b = protowire.AppendVarint(protowire.AppendTag(b, rowsField, protowire.BytesType), uint64(len(rows)))
-			r.unsent.Add(1)
+			r.unsentBuffers.Add(1)
 			out, b = append(out, mem.SliceBuffer(b), mem.NewBuffer(&rows, r)), nil
 		}
 	}
 	if err != nil {
-		r.held.Release()
+		r.reservation.Release()
 		return nil, err
 	}
 	if !mem.IsBelowBufferPoolingThreshold(cap(b)) { // hold the reservation until a large remainder has been sent too
-		r.unsent.Add(1)
+		r.unsentBuffers.Add(1)
 	}
 	return append(out, mem.NewBuffer(&b, r)), nil
 }

@@ -12,8 +12,8 @@ import (
 
 // Rows that are sent without a copy are the same on the wire, and count for the budget until they are sent.
 func TestChangesOnTheWire(t *testing.T) {
-	const few, many = 10, 2 * budget.FreeBytes
-	for _, sizes := range [][]int{{many}, {few, many}, {many, few}, {many, budget.FreeBytes}, {many, 0, many, many}, {budget.FreeBytes, budget.FreeBytes}} {
+	const few, many = 10, 2 * budget.ExemptBytes
+	for _, sizes := range [][]int{{many}, {few, many}, {many, few}, {many, budget.ExemptBytes}, {many, 0, many, many}, {budget.ExemptBytes, budget.ExemptBytes}} {
 		want := &metastorepb.ChangesResponse{ClusterId: 7, More: true, Deleted: []uint32{3}}
 		for i, n := range sizes {
 			want.Keyspaces = append(want.Keyspaces, &metastorepb.KeyspaceChanges{
@@ -22,8 +22,8 @@ func TestChangesOnTheWire(t *testing.T) {
 			})
 		}
 		memory := budget.New(1<<30, 1<<30, func() uint64 { return 0 })
-		room := memory.Reservation(t.Context())
-		b, err := New().Marshal(Reserve(proto.CloneOf(want), nil, &room))
+		room := memory.NewReservation(t.Context())
+		b, err := New().Marshal(WithReservation(proto.CloneOf(want), nil, &room))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -32,7 +32,7 @@ func TestChangesOnTheWire(t *testing.T) {
 			t.Errorf("rows of %v bytes: another response came, error %v", sizes, err)
 		}
 		last := len(b) - 1
-		for b[last].Len() < budget.FreeBytes {
+		for b[last].Len() < budget.ExemptBytes {
 			last--
 		}
 		size := int64(b.Len())

@@ -41,7 +41,7 @@ func (c *Codec) marshal(v any) (mem.BufferSlice, error) {
 		return m.marshal(), nil
 	case *pb.SnapshotResponse:
 		return marshalSnapshot(m)
-	case *reserved:
+	case *largeResponse:
 		return m.marshal(c.CodecV2)
 	}
 	return c.CodecV2.Marshal(v)
@@ -103,19 +103,19 @@ func appendMessage(to []byte, m proto.Message) ([]byte, error) {
 	case *pb.RangeResponse:
 		if len(r.Kvs) == 0 && r.Header != nil {
 			to = append(AppendHeader(to, r.Header), r.ProtoReflect().GetUnknown()...)
-			return appendNumber(appendNumber(to, 3, protowire.EncodeBool(r.More)), 4, uint64(r.Count)), nil
+			return appendVarintField(appendVarintField(to, 3, protowire.EncodeBool(r.More)), 4, uint64(r.Count)), nil
 		}
 	case *pb.PutResponse:
 		if r.PrevKv == nil && r.Header != nil {
 			return AppendHeader(to, r.Header), nil
 		}
 	case *pb.LeaseKeepAliveResponse:
-		return appendNumber(appendNumber(AppendHeader(to, r.Header), 2, uint64(r.ID)), 3, uint64(r.TTL)), nil
+		return appendVarintField(appendVarintField(AppendHeader(to, r.Header), 2, uint64(r.ID)), 3, uint64(r.TTL)), nil
 	}
 	return proto.MarshalOptions{}.MarshalAppend(to, m)
 }
 
-func appendNumber(to []byte, field protowire.Number, n uint64) []byte {
+func appendVarintField(to []byte, field protowire.Number, n uint64) []byte {
 	if n == 0 {
 		return to
 	}

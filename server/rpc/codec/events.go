@@ -19,30 +19,30 @@ type Events struct {
 	WatchID int64
 	Parts   []*watch.Events
 	// prefix and encoded are buffers that encode reuses.
-	start   []byte
+	prefix  []byte
 	encoded [][]byte
 }
 
 // encode returns the response as a list of parts. The first part holds the fields before the events and is
 // overwritten by the next call. The other parts hold the events.
 func (e *Events) encode() [][]byte {
-	e.start = protowire.AppendTag(AppendHeader(e.start[:0], e.Header), 2, protowire.VarintType)
-	e.start = protowire.AppendVarint(e.start, uint64(e.WatchID))
-	e.encoded = append(e.encoded[:0], e.start)
+	e.prefix = protowire.AppendTag(AppendHeader(e.prefix[:0], e.Header), 2, protowire.VarintType)
+	e.prefix = protowire.AppendVarint(e.prefix, uint64(e.WatchID))
+	e.encoded = append(e.encoded[:0], e.prefix)
 	for _, p := range e.Parts {
-		e.encoded = append(e.encoded, p.Coded(encodeEvents))
+		e.encoded = append(e.encoded, p.Encoded(encodeEvents))
 	}
 	return e.encoded
 }
 
 // maxReusedParts is the largest capacity at which Events.encoded is reused.
-const maxKeptParts = 64
+const maxReusedParts = 64
 
 // Release drops the references to the events, so that an idle stream does not retain them.
 func (e *Events) Release() {
 	e.Parts = nil
 	clear(e.encoded)
-	if cap(e.encoded) > maxKeptParts {
+	if cap(e.encoded) > maxReusedParts {
 		e.encoded = nil
 	}
 }

@@ -21,10 +21,10 @@ import (
 
 // EncodedKVs holds the encoded key-value pairs of a large RangeResponse, which are sent after the message
 // itself (see state.RangeEncoded).
-type Pairs [][]byte
+type EncodedKVs [][]byte
 
 // SizeBytes returns the total encoded size.
-func (p Pairs) SizeBytes() (n int) {
+func (p EncodedKVs) SizeBytes() (n int) {
 	for _, piece := range p {
 		n += len(piece)
 	}
@@ -34,77 +34,77 @@ func (p Pairs) SizeBytes() (n int) {
 // WithReservation returns the value to pass to gRPC for a response: a small response unchanged, and a large
 // one wrapped with its reservation. It never fails for lack of memory, because a write has already taken
 // effect at this point.
-func Reserve(m proto.Message, more Pairs, d *budget.Reservation) any {
-	size := proto.Size(m) + more.SizeBytes()
-	if size <= budget.FreeBytes && len(more) == 0 {
+func WithReservation(m proto.Message, extraKVs EncodedKVs, d *budget.Reservation) any {
+	size := proto.Size(m) + extraKVs.SizeBytes()
+	if size <= budget.ExemptBytes && len(extraKVs) == 0 {
 		d.Release()
 		return m
 	}
-	r := &reserved{m: m, sizeBytes: size, more: more, held: d.HandOver(size)}
+	r := &largeResponse{m: m, sizeBytes: size, extraKVs: extraKVs, reservation: d.Detach(size)}
 	// gRPC drops buffers without freeing them when a connection breaks.
-	runtime.AddCleanup(r, (*budget.Reservation).Release, r.held)
+	runtime.AddCleanup(r, (*budget.Reservation).Release, r.reservation)
 	return r
 }
 
 // largeResponse is a response with a memory reservation. It also acts as the mem.BufferPool of its buffers,
 // to learn when they are freed.
-type reserved struct {
-	m         proto.Message
-	sizeBytes int
-	held      *budget.Reservation
+type largeResponse struct {
+	m           proto.Message
+	sizeBytes   int
+	reservation *budget.Reservation
 	// preEncoded is set if the buffers hold pairs or rows that were encoded as they were read. extraKVs holds
 	// the pairs that follow the message.
-	encoded bool
-	more    Pairs
+	preEncoded bool
+	extraKVs   EncodedKVs
 	// unsentBuffers counts the buffers that gRPC has not freed yet.
-	unsent atomic.Int32
+	unsentBuffers atomic.Int32
 }
 
 // Get implements mem.BufferPool.
-func (r *reserved) Get(n int) *[]byte {
+func (r *largeResponse) Get(n int) *[]byte {
 	b := make([]byte, n)
 	return &b
 }
 
 // Put implements mem.BufferPool. gRPC calls it when it has finished with a buffer.
-func (r *reserved) Put(b *[]byte) {
-	if r.unsent.Add(-1) == 0 {
-		r.held.Release()
+func (r *largeResponse) Put(b *[]byte) {
+	if r.unsentBuffers.Add(-1) == 0 {
+		r.reservation.Release()
 	}
-	if r.encoded {
-		mvcc.Recycle(*b)
+	if r.preEncoded {
+		mvcc.ReleaseResponseBuffer(*b)
 		*b = nil // otherwise r.extraKVs would retain the buffer
 	}
 }
 
-func (r *reserved) marshal(c encoding.CodecV2) (mem.BufferSlice, error) {
-	if pairs := takeEncoded(r.m); pairs != nil {
+func (r *largeResponse) marshal(c encoding.CodecV2) (mem.BufferSlice, error) {
+	if pairs := takeEncodedKVs(r.m); pairs != nil {
 		b, err := c.Marshal(r.m)
-		r.m, r.encoded = nil, true
-		r.unsent.Store(int32(1 + len(r.more)))
+		r.m, r.preEncoded = nil, true
+		r.unsentBuffers.Store(int32(1 + len(r.extraKVs)))
 		b = append(b, mem.NewBuffer(&pairs, r))
-		for i := range r.more {
-			b = append(b, mem.NewBuffer(&r.more[i], r))
+		for i := range r.extraKVs {
+			b = append(b, mem.NewBuffer(&r.extraKVs[i], r))
 		}
 		return b, err
 	}
-	if m, ok := r.m.(*metastorepb.ChangesResponse); ok && slices.ContainsFunc(m.Keyspaces, hasManyRows) {
+	if m, ok := r.m.(*metastorepb.ChangesResponse); ok && slices.ContainsFunc(m.Keyspaces, canSendRowsInPlace) {
 		return r.marshalChanges(m)
 	}
 	// WithReservation has just computed the size. gRPC's own codec also uses the cached size.
 	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(make([]byte, 0, r.sizeBytes), r.m)
 	if err != nil {
-		r.held.Release()
+		r.reservation.Release()
 		return nil, err
 	}
 	r.m = nil // from here on, only the encoded bytes are needed
-	r.unsent.Store(1)
+	r.unsentBuffers.Store(1)
 	return mem.BufferSlice{mem.NewBuffer(&b, r)}, nil
 }
 
 // takeEncodedKVs removes the pre-encoded key-value pairs from a response and returns them, or nil if there
 // are none. They are sent unchanged after the rest of the response.
-func takeEncoded(m proto.Message) []byte {
+func takeEncodedKVs(m proto.Message) []byte {
 	r, ok := m.(*pb.RangeResponse)
 	if !ok {
 		return nil
@@ -119,24 +119,24 @@ func takeEncoded(m proto.Message) []byte {
 // IsSmall recognizes most responses that need no reservation. It avoids computing the exact size, which would
 // take as long as encoding the response.
 func IsSmall(m proto.Message) bool {
-	size, ok := smallSize(m)
-	return ok && size < budget.FreeBytes/2
+	size, ok := quickSize(m)
+	return ok && size < budget.ExemptBytes/2
 }
 
 // EstimateSize returns the approximate encoded size of a response.
-func AboutBytes(m proto.Message) int {
-	if size, ok := smallSize(m); ok {
+func EstimateSize(m proto.Message) int {
+	if size, ok := quickSize(m); ok {
 		return size
 	}
 	return proto.Size(m)
 }
 
 // maxSmallTxnResponses is the largest number of operations in a transaction response that IsSmall inspects.
-const maxSmallResults = 16
+const maxSmallTxnResponses = 16
 
 // quickSize cheaply estimates the size of a response. ok is false if the response may hold more than one
 // unencoded key-value pair, or has an unsupported type.
-func smallSize(m proto.Message) (bytes int, ok bool) {
+func quickSize(m proto.Message) (bytes int, ok bool) {
 	switch r := m.(type) {
 	case *pb.LeaseKeepAliveResponse:
 		return 0, r != nil
@@ -154,11 +154,11 @@ func smallSize(m proto.Message) (bytes int, ok bool) {
 		}
 		return bytes, true
 	case *pb.TxnResponse:
-		if r == nil || len(r.Responses) > maxSmallResults {
+		if r == nil || len(r.Responses) > maxSmallTxnResponses {
 			return 0, false
 		}
 		for _, op := range r.Responses {
-			n, ok := smallSize(resultOf(op))
+			n, ok := quickSize(opResponse(op))
 			if !ok {
 				return 0, false
 			}
@@ -170,7 +170,7 @@ func smallSize(m proto.Message) (bytes int, ok bool) {
 }
 
 // opResponse unwraps the response to one operation of a transaction.
-func resultOf(op *pb.ResponseOp) proto.Message {
+func opResponse(op *pb.ResponseOp) proto.Message {
 	switch r := op.GetResponse().(type) {
 	case *pb.ResponseOp_ResponsePut:
 		return r.ResponsePut

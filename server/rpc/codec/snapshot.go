@@ -13,7 +13,7 @@ import (
 // which took 10% of a snapshot's time.
 type snapshotPool struct{ sync.Pool }
 
-var snapshots = &snapshotPool{sync.Pool{New: func() any { return new([]byte) }}}
+var snapshotBuffers = &snapshotPool{sync.Pool{New: func() any { return new([]byte) }}}
 
 // Get implements mem.BufferPool. The buffer is not zeroed, because marshalSnapshot overwrites all of it.
 func (p *snapshotPool) Get(length int) *[]byte {
@@ -26,10 +26,10 @@ func (p *snapshotPool) Get(length int) *[]byte {
 func (p *snapshotPool) Put(b *[]byte) { p.Pool.Put(b) }
 
 func marshalSnapshot(m *pb.SnapshotResponse) (mem.BufferSlice, error) {
-	b := snapshots.Get(proto.Size(m))
+	b := snapshotBuffers.Get(proto.Size(m))
 	var err error
 	if *b, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend((*b)[:0], m); err != nil {
 		return nil, err
 	}
-	return mem.BufferSlice{mem.NewBuffer(b, snapshots)}, nil
+	return mem.BufferSlice{mem.NewBuffer(b, snapshotBuffers)}, nil
 }

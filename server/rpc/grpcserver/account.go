@@ -14,31 +14,31 @@ import (
 const (
 	// maxIncompleteRequests limits the RPCs that cannot start because their request is incomplete. Further
 	// streams are refused, and gRPC clients retry them.
-	maxUnfinished = 16 << 10
+	maxIncompleteRequests = 16 << 10
 	// maxAbandonedHandlers limits the handlers that are still running after the client reset their stream. At
 	// the limit, no new RPC starts.
-	maxAbandoned = 100
+	maxAbandonedHandlers = 100
 	// maxRequestBytes limits the memory of all requests, from their first byte until their handlers return.
 	// Above half of this limit, large requests are received one at a time.
 	maxRequestBytes = 64 << 20
 	// maxUnreadResponseBytes limits the finished responses that the client has not read yet. Above it, no new
 	// RPC starts. The largest response is excluded, so that a single large range blocks nothing.
-	maxAnswerBytes = 16 << 20
+	maxUnreadResponseBytes = 16 << 20
 )
 
 // usage tracks a connection's resources against the limits above. conn.mu guards it.
 type usage struct {
-	unfinished   int
-	abandoned    int
-	requestBytes int
+	incompleteRequests int
+	abandonedHandlers  int
+	requestBytes       int
 	// completeRequestBytes is the part of requestBytes that belongs to complete requests. Their handlers will
 	// free it without further data from the client.
-	completeBytes int
+	completeRequestBytes int
 	// unreadResponseBytes is the unsent part of all finished responses. unreservedBytes is the part of that
 	// for which the handlers hold no memory reservation.
-	answerBytes, unreservedBytes int
+	unreadResponseBytes, unreservedBytes int
 	// sendTimer calls resetStalledResponses. It is nil if no response is waiting for the client.
-	untaken *time.Timer
+	sendTimer *time.Timer
 	// largeWindows counts the requests whose receive window exceeds streamWindow.
 	largeWindows int
 	// waiting queues the RPCs that may not start yet. stalled queues the requests whose window update is
@@ -59,49 +59,49 @@ func removeStream(list []*stream, x *stream) []*stream {
 
 // updateUsage recomputes the request's memory usage. It must be called after every change to recvBuf.
 func (x *stream) updateUsage() {
-	c, now, promised := x.c, 0, false
+	c, usedBytes, hasLargeWindow := x.c, 0, false
 	if !x.closed || x.running {
-		now = x.fieldBytes + x.inbox.bytes()
-		promised = x.inbox.window > streamWindow
+		usedBytes = x.fieldBytes + x.recvBuf.sizeBytes()
+		hasLargeWindow = x.recvBuf.window > streamWindow
 	}
-	less := now < x.countedBytes || x.largeWindow && !promised
-	c.requestBytes += now - x.countedBytes
+	freed := usedBytes < x.countedBytes || x.largeWindow && !hasLargeWindow
+	c.requestBytes += usedBytes - x.countedBytes
 	if x.complete {
-		c.completeBytes += now - x.countedBytes
+		c.completeRequestBytes += usedBytes - x.countedBytes
 	}
-	x.countedBytes = now
-	if promised != x.largeWindow {
-		x.largeWindow = promised
-		if promised {
+	x.countedBytes = usedBytes
+	if hasLargeWindow != x.largeWindow {
+		x.largeWindow = hasLargeWindow
+		if hasLargeWindow {
 			c.largeWindows++
 		} else {
 			c.largeWindows--
 		}
 	}
-	if less && len(c.stalled) > 0 {
+	if freed && len(c.stalled) > 0 {
 		c.resumeStalled()
 	}
 }
 
 func (x *stream) markComplete() {
 	x.complete = true
-	x.c.completeBytes += x.countedBytes
+	x.c.completeRequestBytes += x.countedBytes
 }
 
 // canGrantWindow reports whether the client may send n more bytes of a request. A regular window is always
 // granted. When memory is short, only one large request may proceed at a time, and even that one waits while
 // complete requests hold a lot of memory, because their handlers will free it.
-func (c *conn) hasRoom(n int) bool {
-	return n <= streamWindow || c.requestBytes+n <= maxRequestBytes/2 || c.largeWindows == 0 && c.completeBytes <= maxRequestBytes/4
+func (c *conn) canGrantWindow(n int) bool {
+	return n <= streamWindow || c.requestBytes+n <= maxRequestBytes/2 || c.largeWindows == 0 && c.completeRequestBytes <= maxRequestBytes/4
 }
 
 // extendWindow grants the client more receive window on a stream, either now or once memory is available.
 func (c *conn) extendWindow(x *stream) {
-	n := x.inbox.wantedWindow()
+	n := x.recvBuf.windowIncrement()
 	switch {
 	case n == 0 || x.closed || x.stalled:
-	case c.hasRoom(n):
-		x.inbox.window += n
+	case c.canGrantWindow(n):
+		x.recvBuf.window += n
 		x.updateUsage()
 		c.sendWindowUpdate(x.id, n)
 	default:
@@ -114,7 +114,7 @@ func (c *conn) extendWindow(x *stream) {
 func (c *conn) resumeStalled() {
 	for len(c.stalled) > 0 {
 		x := c.stalled[0]
-		if !c.hasRoom(x.inbox.wantedWindow()) {
+		if !c.canGrantWindow(x.recvBuf.windowIncrement()) {
 			return
 		}
 		c.stalled = c.stalled[1:]
@@ -126,7 +126,7 @@ func (c *conn) resumeStalled() {
 
 // admit reports whether an RPC may start now. If not, it queues the RPC.
 func (c *conn) admit(x *stream) bool {
-	if len(c.waiting) == 0 && !c.isFull() {
+	if len(c.waiting) == 0 && !c.isOverLimit() {
 		x.start()
 		return true
 	}
@@ -135,15 +135,15 @@ func (c *conn) admit(x *stream) bool {
 	return false
 }
 
-func (c *conn) isFull() bool {
-	return c.abandoned >= maxAbandoned || c.answerBytes > maxAnswerBytes && c.answerBytes-c.largestAnswer() > maxAnswerBytes ||
-		c.unreservedBytes > fewAnswerBytes && c.s.unreservedBytes.Load() > c.s.o.UnreadBytes
+func (c *conn) isOverLimit() bool {
+	return c.abandonedHandlers >= maxAbandonedHandlers || c.unreadResponseBytes > maxUnreadResponseBytes && c.unreadResponseBytes-c.largestUnreadResponse() > maxUnreadResponseBytes ||
+		c.unreservedBytes > unreservedAllowanceBytes && c.s.unreservedBytes.Load() > c.s.opts.MaxUnreservedBytes
 }
 
-func (c *conn) largestAnswer() (n int) {
+func (c *conn) largestUnreadResponse() (n int) {
 	for _, x := range c.parked {
-		if x.final != nil {
-			n = max(n, x.unsentLen)
+		if x.finalStatus != nil {
+			n = max(n, x.unsentBytes)
 		}
 	}
 	return n
@@ -151,11 +151,11 @@ func (c *conn) largestAnswer() (n int) {
 
 // admitWaiting starts queued RPCs while the limits allow it.
 func (c *conn) admitWaiting() {
-	for len(c.waiting) > 0 && !c.isFull() {
+	for len(c.waiting) > 0 && !c.isOverLimit() {
 		x := c.waiting[0]
 		c.waiting = c.waiting[1:]
 		x.start()
-		c.s.workers.do(x)
+		c.s.workers.submit(x)
 	}
 	if len(c.waiting) == 0 {
 		c.waiting = nil
@@ -164,20 +164,20 @@ func (c *conn) admitWaiting() {
 
 func (x *stream) start() {
 	x.running = true
-	if x.unwatch != nil {
-		x.unwatch()
-		x.unwatch = nil
+	if x.stopDeadlineWatch != nil {
+		x.stopDeadlineWatch()
+		x.stopDeadlineWatch = nil
 	}
 }
 
 // handlerReturned releases the resources of the RPC's request.
 func (x *stream) handlerReturned() {
 	x.running, x.request = false, nil
-	x.inbox.clear()
+	x.recvBuf.clear()
 	x.updateUsage()
 	if x.abandoned {
 		x.abandoned = false
-		x.c.abandoned--
+		x.c.abandonedHandlers--
 		x.c.admitWaiting()
 	}
 }
@@ -185,9 +185,9 @@ func (x *stream) handlerReturned() {
 // watchDeadline fails an RPC at its deadline if its handler has not started by then. A running handler is
 // responsible for its own deadline.
 func (x *stream) watchDeadline() {
-	if !x.deadline.IsZero() && x.unwatch == nil {
-		x.makeContext()
-		x.unwatch = context.AfterFunc(x.ctx, x.expire)
+	if !x.deadline.IsZero() && x.stopDeadlineWatch == nil {
+		x.ensureContext()
+		x.stopDeadlineWatch = context.AfterFunc(x.ctx, x.expire)
 	}
 }
 
@@ -195,29 +195,29 @@ func (x *stream) expire() {
 	c := x.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !x.running && !x.closed && x.final == nil {
-		c.refuse(x, status.FromContextError(x.ctx.Err()))
-		c.writeSoon()
+	if !x.running && !x.closed && x.finalStatus == nil {
+		c.reject(x, status.FromContextError(x.ctx.Err()))
+		c.scheduleWrite()
 	}
 }
 
 // reject ends an RPC with a status from the transport itself. A plain HTTP response cannot carry a status
 // after its body and would look complete, so its stream is reset instead.
-func (c *conn) refuse(x *stream, st *status.Status) {
-	if x.head.web {
+func (c *conn) reject(x *stream, st *status.Status) {
+	if x.reqHeader.isHTTP {
 		c.resetCall(x, http2.ErrCodeInternal)
 		return
 	}
 	x.drop()
-	x.final = st
+	x.finalStatus = st
 	x.finish()
 }
 
 // resetCall ends an RPC without a response by resetting its stream.
 func (c *conn) resetCall(x *stream, code http2.ErrCode) {
 	x.drop()
-	c.reset(x.id, code)
-	c.forget(x)
+	c.queueReset(x.id, code)
+	c.deleteStream(x)
 }
 
 // checkRequestBytes returns a stream error for x if the connection's requests exceed maxRequestBytes.

@@ -23,7 +23,7 @@ import (
 )
 
 // onlyConn waits for the first connection and returns the server's side of it.
-func (r *running) onlyConn(t *testing.T) *conn {
+func (r *testServer) onlyConn(t *testing.T) *conn {
 	t.Helper()
 	s := r.server.(*Server)
 	var only *conn
@@ -39,7 +39,7 @@ func (r *running) onlyConn(t *testing.T) *conn {
 }
 
 // blockedCalls adds up what conn.blockedCalls counts.
-func (r *running) blockedCalls() (n int) {
+func (r *testServer) blockedCalls() (n int) {
 	s := r.server.(*Server)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -61,7 +61,7 @@ func (c *conn) blockedCalls() int {
 	defer c.mu.Unlock()
 	n := len(c.waiting)
 	for _, x := range c.streams {
-		if x.final != nil {
+		if x.finalStatus != nil {
 			n++
 		}
 	}
@@ -88,28 +88,28 @@ func request(t *testing.T, m proto.Message) []byte {
 }
 
 // The handler of a call that the client has reset counts until it returns.
-func TestAbandonedCallsHoldOthersUp(t *testing.T) {
+func TestAbandonedHandlersBlockNewRPCs(t *testing.T) {
 	r := start(t, "transport")
 	w := dialRaw(t, r.addr)
-	for i := range uint32(5 * maxAbandoned) {
+	for i := range uint32(5 * maxAbandonedHandlers) {
 		w.headers(2*i+1, false, ":path", pb.Maintenance_Defragment_FullMethodName)
 		w.must(w.WriteData(2*i+1, true, emptyMessage))
 		w.must(w.WriteRSTStream(2*i+1, http2.ErrCodeCancel))
 	}
-	next := uint32(10*maxAbandoned + 1)
+	next := uint32(10*maxAbandonedHandlers + 1)
 	w.headers(next, false)
 	w.must(w.WriteData(next, true, emptyMessage))
 	c := r.onlyConn(t)
 	eventually(t, "the next call waits", func() bool { u := c.usageNow(); return len(u.waiting) == 1 && u.waiting[0].id == next })
-	eventually(t, "the handlers run", func() bool { return r.defragments.Load() == maxAbandoned })
-	if n := c.usageNow().abandoned; n != maxAbandoned {
+	eventually(t, "the handlers run", func() bool { return r.defragments.Load() == maxAbandonedHandlers })
+	if n := c.usageNow().abandonedHandlers; n != maxAbandonedHandlers {
 		t.Errorf("%d handlers are counted", n)
 	}
 	close(r.release)
 	if heard := w.readReply(); heard != ":status=200 data:7 grpc-status=0" {
 		t.Errorf("the next call: %s", heard)
 	}
-	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandoned == 0 && u.requestBytes == 0 })
+	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandonedHandlers == 0 && u.requestBytes == 0 })
 }
 
 // A call ends at its deadline even if its request is incomplete, or if it may not start yet.
@@ -121,7 +121,7 @@ func TestDeadlineBeforeCallBegins(t *testing.T) {
 		t.Errorf("without a request: %s", heard)
 	}
 	w.readReply() // the reset of the request
-	for i := range uint32(maxAbandoned) {
+	for i := range uint32(maxAbandonedHandlers) {
 		w.headers(2*i+3, false, ":path", pb.Maintenance_Defragment_FullMethodName)
 		w.must(w.WriteData(2*i+3, true, emptyMessage))
 		w.must(w.WriteRSTStream(2*i+3, http2.ErrCodeCancel))
@@ -135,13 +135,13 @@ func TestDeadlineBeforeCallBegins(t *testing.T) {
 }
 
 // The number of incomplete requests is limited even if the number of streams is not.
-func TestUnfinishedRequests(t *testing.T) {
+func TestIncompleteRequestLimit(t *testing.T) {
 	r := startWith(t, func(o *Options) { o.MaxConcurrentStreams = 1 << 20 })
 	w := dialRaw(t, r.addr)
-	for i := range uint32(maxUnfinished) {
+	for i := range uint32(maxIncompleteRequests) {
 		w.headers(2*i+1, false)
 	}
-	w.headers(2*maxUnfinished+1, false)
+	w.headers(2*maxIncompleteRequests+1, false)
 	if heard := w.readReply(); heard != "reset:REFUSED_STREAM" {
 		t.Errorf("one too many: %s", heard)
 	}
@@ -149,8 +149,8 @@ func TestUnfinishedRequests(t *testing.T) {
 	if heard := w.readReply(); heard != ":status=200 data:7 grpc-status=0" {
 		t.Errorf("the first: %s", heard)
 	}
-	w.headers(2*maxUnfinished+3, false)
-	w.must(w.WriteData(2*maxUnfinished+3, true, emptyMessage))
+	w.headers(2*maxIncompleteRequests+3, false)
+	w.must(w.WriteData(2*maxIncompleteRequests+3, true, emptyMessage))
 	if heard := w.readReply(); heard != ":status=200 data:7 grpc-status=0" {
 		t.Errorf("another in its place: %s", heard)
 	}
@@ -158,18 +158,18 @@ func TestUnfinishedRequests(t *testing.T) {
 
 // A request takes memory for the data that has arrived, not for the length that its prefix claims.
 func TestRequestMemoryFollowsData(t *testing.T) {
-	in := inbox{}
+	in := recvBuffer{}
 	message := append(binary.BigEndian.AppendUint32([]byte{0}, 1<<20), make([]byte, 1<<20)...)
 	sent := 0
 	for _, n := range []int{6, 1, 100, 16 << 10, 100_000, 400_000} {
 		if st := in.add(message[sent:sent+n], 2<<20); st != nil {
 			t.Fatal(st)
 		}
-		if sent += n; in.bytes() > 2*sent+messageBytes {
-			t.Errorf("%d bytes of memory for %d received bytes", in.bytes(), sent)
+		if sent += n; in.sizeBytes() > 2*sent+messageOverheadBytes {
+			t.Errorf("%d bytes of memory for %d received bytes", in.sizeBytes(), sent)
 		}
 	}
-	if st := in.add(message[sent:], 2<<20); st != nil || len(in.messages) != 1 || !bytes.Equal(in.messages[0].data, message[prefixBytes:]) {
+	if st := in.add(message[sent:], 2<<20); st != nil || len(in.messages) != 1 || !bytes.Equal(in.messages[0].data, message[messagePrefixBytes:]) {
 		t.Errorf("%d messages, %v", len(in.messages), st)
 	}
 }
@@ -199,7 +199,7 @@ func TestRequestBytes(t *testing.T) {
 }
 
 // Many large requests from one client are received in turn, and all are served.
-func TestLargeRequestsAtOnce(t *testing.T) {
+func TestConcurrentLargeRequests(t *testing.T) {
 	r := start(t, "transport")
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
@@ -218,7 +218,7 @@ func TestLargeRequestsAtOnce(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if u := r.onlyConn(t).usageNow(); u.requestBytes != 0 || u.answerBytes != 0 || u.largeWindows != 0 {
+	if u := r.onlyConn(t).usageNow(); u.requestBytes != 0 || u.unreadResponseBytes != 0 || u.largeWindows != 0 {
 		t.Errorf("at last, %+v", u)
 	}
 }
@@ -243,31 +243,31 @@ func TestLargeRequestsWaitForHandlers(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if u := c.usageNow(); u.requestBytes != 0 || u.completeBytes != 0 || u.largeWindows != 0 {
+	if u := c.usageNow(); u.requestBytes != 0 || u.completeRequestBytes != 0 || u.largeWindows != 0 {
 		t.Errorf("at last, %+v", u)
 	}
 }
 
 // No new RPC starts while the client leaves too many responses unread.
-func TestUnreadAnswers(t *testing.T) {
-	t.Run("read", func(t *testing.T) { testUnreadAnswers(t, false) })
-	t.Run("cancelled", func(t *testing.T) { testUnreadAnswers(t, true) })
+func TestUnreadResponseLimit(t *testing.T) {
+	t.Run("read", func(t *testing.T) { testUnreadResponseLimit(t, false) })
+	t.Run("cancelled", func(t *testing.T) { testUnreadResponseLimit(t, true) })
 }
 
-func testUnreadAnswers(t *testing.T, cancelled bool) {
+func testUnreadResponseLimit(t *testing.T, cancelled bool) {
 	r := startWith(t, func(o *Options) { o.MaxConcurrentStreams = 1 << 20 })
 	w := dialRaw(t, r.addr)
 	const size = 1 << 20
 	large := request(t, &pb.PutRequest{Value: make([]byte, size)})
-	const calls = 2 * maxAnswerBytes / size
+	const calls = 2 * maxUnreadResponseBytes / size
 	c := r.onlyConn(t)
 	for i := range uint32(calls) {
 		w.headers(2*i+1, false)
 		w.send(2*i+1, large)
 		eventually(t, "the call was answered or waits", func() bool { return c.blockedCalls() == int(i)+1 })
 	}
-	if u := c.usageNow(); len(u.waiting) == 0 || u.answerBytes > maxAnswerBytes+2*size {
-		t.Errorf("%d bytes of answers are held", u.answerBytes)
+	if u := c.usageNow(); len(u.waiting) == 0 || u.unreadResponseBytes > maxUnreadResponseBytes+2*size {
+		t.Errorf("%d bytes of answers are held", u.unreadResponseBytes)
 	}
 	if cancelled {
 		wait := len(c.usageNow().waiting)
@@ -289,13 +289,13 @@ func testUnreadAnswers(t *testing.T, cancelled bool) {
 }
 
 // A single large unread response does not block the client's other RPCs.
-func TestLargeUnreadAnswer(t *testing.T) {
-	r := startWith(t, func(o *Options) { o.MaxReceiveBytes = 2 * maxAnswerBytes })
+func TestLargeUnreadResponse(t *testing.T) {
+	r := startWith(t, func(o *Options) { o.MaxReceiveBytes = 2 * maxUnreadResponseBytes })
 	w := dialRaw(t, r.addr)
 	c := r.onlyConn(t)
 	w.headers(1, false)
-	w.send(1, request(t, &pb.PutRequest{Value: make([]byte, maxAnswerBytes*3/2)}))
-	eventually(t, "the answer waits", func() bool { return c.unsentBytes() > maxAnswerBytes })
+	w.send(1, request(t, &pb.PutRequest{Value: make([]byte, maxUnreadResponseBytes*3/2)}))
+	eventually(t, "the answer waits", func() bool { return c.unsentBytes() > maxUnreadResponseBytes })
 	w.must(w.WriteWindowUpdate(0, 1<<20))
 	w.headers(3, false)
 	w.must(w.WriteData(3, true, emptyMessage))
@@ -304,7 +304,7 @@ func TestLargeUnreadAnswer(t *testing.T) {
 			t.Fatal(heard)
 		}
 	}
-	if c.unsentBytes() <= maxAnswerBytes {
+	if c.unsentBytes() <= maxUnreadResponseBytes {
 		t.Error("the large answer is sent")
 	}
 }
@@ -332,7 +332,7 @@ func (w *rawClient) send(id uint32, body []byte) {
 }
 
 // A connection keeps little memory for header fields, even after large ones.
-func TestRememberedFieldsAreSmall(t *testing.T) {
+func TestHeaderCacheIsBounded(t *testing.T) {
 	r := start(t, "transport")
 	heap := func() uint64 {
 		var m runtime.MemStats
@@ -374,9 +374,9 @@ func TestRememberedFieldsAreSmall(t *testing.T) {
 func TestManyRefusalsInOnePacket(t *testing.T) {
 	r := start(t, "transport")
 	w := dialRaw(t, r.addr)
-	path := "/" + strings.Repeat("%", maxRefusalBytes) // the response escapes each as three bytes
+	path := "/" + strings.Repeat("%", maxRejectionBytes) // the response escapes each as three bytes
 	var packet bytes.Buffer
-	framer, n := http2.NewFramer(&packet, nil), uint32(2*unreadBytes/maxRefusalBytes)
+	framer, n := http2.NewFramer(&packet, nil), uint32(2*pauseReadingBytes/maxRejectionBytes)
 	for i := range n {
 		w.must(framer.WriteHeaders(http2.HeadersFrameParam{StreamID: 2*i + 1, BlockFragment: w.fields(":path", path), EndHeaders: true, EndStream: true}))
 	}
@@ -394,7 +394,7 @@ func TestLateCallIsCancelled(t *testing.T) {
 	w := dialRaw(t, r.addr)
 	w.headers(1, false)
 	c := r.onlyConn(t)
-	eventually(t, "the call is here", func() bool { return c.usageNow().unfinished == 1 })
+	eventually(t, "the call is here", func() bool { return c.usageNow().incompleteRequests == 1 })
 	go r.GracefulStop()
 	for {
 		f, err := w.ReadFrame()
@@ -462,7 +462,7 @@ func TestClientPings(t *testing.T) {
 	} {
 		r := startWith(t, func(o *Options) { o.Credentials = c })
 		w := dialRaw(t, r.addr)
-		for range 2 * maxStrikes {
+		for range 2 * maxPingStrikes {
 			w.must(w.WritePing(false, [8]byte{}))
 		}
 		w.headers(1, false)
@@ -475,9 +475,9 @@ func TestClientPings(t *testing.T) {
 
 // A status message is left out if it is too large for the client, and it is escaped.
 func TestStatusFitsClient(t *testing.T) {
-	f := fieldWriter{}
+	f := headerEncoder{}
 	f.init()
-	h := &head{contentType: contentType}
+	h := &requestHeader{contentType: contentType}
 	f.trailers(0, h, status.New(codes.Unknown, strings.Repeat("x", 1000)), nil)
 	whole := f.size
 	f.limit = 200
@@ -485,7 +485,7 @@ func TestStatusFitsClient(t *testing.T) {
 	if whole < 1000 || f.size > f.limit || f.size == 0 {
 		t.Errorf("%d bytes, and %d where %d are taken", whole, f.size, f.limit)
 	}
-	if got := escape("50% ü \xff\n"); got != "50%25 %C3%BC %EF%BF%BD%0A" {
+	if got := encodeStatusMessage("50% ü \xff\n"); got != "50%25 %C3%BC %EF%BF%BD%0A" {
 		t.Errorf("got %s", got)
 	}
 }

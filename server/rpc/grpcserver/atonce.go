@@ -13,134 +13,134 @@ import (
 // InlineHandlerFactory returns the InlineHandler for all RPCs to one method that have the same header fields.
 // ctx carries their metadata and peer. The factory returns nil if the method's regular handler must serve
 // these RPCs.
-type AtOnce func(ctx context.Context) Answerer
+type InlineHandlerFactory func(ctx context.Context) InlineHandler
 
 // InlineHandler serves a unary RPC on the goroutine that reads the connection, so it must never block. It
 // appends the encoded response to dst, and must retain neither dst nor request. A connection never calls its
 // InlineHandlers concurrently.
-type Answerer func(d *Deferred, request, to []byte) (response []byte, o Outcome)
+type InlineHandler func(d *DeferredCall, request, dst []byte) (response []byte, o InlineResult)
 
 // InlineResult says what an InlineHandler did with an RPC.
-type Outcome int
+type InlineResult int
 
 const (
 	// InlineDeclined means that the method's regular handler must serve the RPC.
-	ForHandler Outcome = iota
+	InlineDeclined InlineResult = iota
 	// InlineResponded means that the InlineHandler returned the response.
-	Answered
+	InlineResponded
 	// InlineDeferred means that the response is, or already was, sent through the DeferredCall.
-	AnsweredLater
+	InlineDeferred
 )
 
 // DeferredCall is a unary RPC whose response is sent after its InlineHandler has returned.
-type Deferred stream
+type DeferredCall stream
 
 // Go runs f on a worker goroutine, which the server waits for when it stops.
-func (d *Deferred) Go(f func()) { d.c.s.workers.do(function(f)) }
+func (d *DeferredCall) Go(f func()) { d.c.s.workers.submit(taskFunc(f)) }
 
 // Deadline returns the RPC's deadline, or the zero time if it has none.
-func (d *Deferred) Deadline() time.Time { return d.deadline }
+func (d *DeferredCall) Deadline() time.Time { return d.deadline }
 
 // Respond ends the RPC with a response or an error, without blocking on the client. Once both NotifyOnCancel
 // and Respond have been called, the stream may be reused for another RPC. Respond may be called twice only
 // for an RPC whose CancelListener was invoked.
-func (d *Deferred) Answer(response any, err error) { (*stream)(d).answer(response, err, false) }
+func (d *DeferredCall) Respond(response any, err error) { (*stream)(d).respond(response, err, false) }
 
 // CancelListener is notified when the client no longer waits for a response. OnCancel is called at most once.
-type Forgetter interface{ Forgotten() }
+type CancelListener interface{ OnCancel() }
 
 // NotifyOnCancel arranges for f.OnCancel to be called if the client resets the stream before Continue takes
 // over. If the RPC has already ended, OnCancel is called immediately. Call NotifyOnCancel at most once, and
 // afterwards use d only to end the RPC.
-func (d *Deferred) Forget(f Forgetter) {
+func (d *DeferredCall) NotifyOnCancel(f CancelListener) {
 	d.c.mu.Lock()
-	gone := d.closed && !d.handedOver
-	if !d.closed && !d.handedOver { // for a closed stream, f is called below, so abort must not call it too
-		d.forgetter = f
+	ended := d.closed && !d.continued
+	if !d.closed && !d.continued { // for a closed stream, f is called below, so abort must not call it too
+		d.cancelListener = f
 	}
 	d.c.mu.Unlock()
-	if gone { // the client has reset the stream or already has its response
-		f.Forgotten()
+	if ended { // the client has reset the stream or already has its response
+		f.OnCancel()
 	}
 }
 
 // singleMessage returns the message in a frame if the frame holds exactly one uncompressed message.
-func (in *inbox) singleMessage(f *http2.DataFrame, limit int) ([]byte, bool) {
+func (in *recvBuffer) singleMessage(f *http2.DataFrame, limit int) ([]byte, bool) {
 	b := f.Data()
-	if len(in.messages) > 0 || in.prefixLen > 0 || len(b) < prefixBytes || len(b)-prefixBytes > limit ||
-		b[0] != 0 || binary.BigEndian.Uint32(b[1:]) != uint32(len(b)-prefixBytes) {
+	if len(in.messages) > 0 || in.prefixLen > 0 || len(b) < messagePrefixBytes || len(b)-messagePrefixBytes > limit ||
+		b[0] != 0 || binary.BigEndian.Uint32(b[1:]) != uint32(len(b)-messagePrefixBytes) {
 		return nil, false
 	}
-	return b[prefixBytes:], true
+	return b[messagePrefixBytes:], true
 }
 
 // beginInlineCall starts an RPC for inline handling if the frame holds its whole request. If it returns true,
 // serveInlineCall must follow. The caller holds conn.mu.
 func (r *reader) beginInlineCall(x *stream, f *http2.DataFrame) bool {
 	c := r.c
-	if x.head.answerer == nil || !f.StreamEnded() || len(c.waiting) > 0 || c.isFull() {
+	if x.reqHeader.inlineHandler == nil || !f.StreamEnded() || len(c.waiting) > 0 || c.isOverLimit() {
 		return false
 	}
-	message, ok := x.inbox.singleMessage(f, c.s.o.AtOnceBytes)
+	message, ok := x.recvBuf.singleMessage(f, c.s.opts.MaxInlineBytes)
 	if !ok {
 		return false
 	}
-	x.finishRequest()
+	x.stopAwaitingRequest()
 	r.withDeadline = removeStream(r.withDeadline, x)
-	x.inbox.ended, x.inbox.window, x.inbox.unread = true, 0, messageBytes+len(message)
+	x.recvBuf.ended, x.recvBuf.window, x.recvBuf.unreadBytes = true, 0, messageOverheadBytes+len(message)
 	x.markComplete()
 	x.start()
 	x.updateUsage()
-	r.toAnswer, r.inlineMessage = x, message
+	r.toServeInline, r.inlineMessage = x, message
 	return true
 }
 
 // serveInlineCall runs the RPC's InlineHandler, and falls back to the regular handler if that declines.
-func (r *reader) answerInlineCall(x *stream) {
-	response, o := x.head.answerer((*Deferred)(x), r.inlineMessage, r.response[:0])
-	if o == AnsweredLater {
+func (r *reader) serveInlineCall(x *stream) {
+	response, o := x.reqHeader.inlineHandler((*DeferredCall)(x), r.inlineMessage, r.response[:0])
+	if o == InlineDeferred {
 		return
 	}
 	c := r.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case o == Answered:
+	case o == InlineResponded:
 		r.response = response
 		wasOpen := !x.closed
-		if x.endWith(finalMessage{copied: response}, succeeded); wasOpen && x.closed {
-			x.reuse()
+		if x.endLocked(finalMessage{borrowed: response}, statusOK); wasOpen && x.closed {
+			x.recycle()
 		}
 	case x.closed:
 		x.handlerReturned()
 	default:
 		x.running = false
 		x.request = []message{{data: bytes.Clone(r.inlineMessage)}}
-		x.makeContext()
+		x.ensureContext()
 		r.toStart = x
 		r.admitNewCall()
 	}
 	if !r.hasNextFrame() {
-		c.writeBeforeReading()
+		c.flushBeforeRead()
 	}
 }
 
 // streamPool recycles streams. Without it, a single-key read costs about 10% more CPU (make bench
 // WORKLOAD=get-1000).
-var spareStreams = sync.Pool{New: func() any { return new(stream) }}
+var streamPool = sync.Pool{New: func() any { return new(stream) }}
 
 // recycle returns the stream of a finished inline RPC to streamPool. A stream with a context is not recycled,
 // because a handler or timer may still refer to it.
-func (x *stream) reuse() {
+func (x *stream) recycle() {
 	if x.ctx == nil {
-		spareStreams.Put(x)
+		streamPool.Put(x)
 	}
 }
 
 // Continue runs rest, which may block, on a worker goroutine and ends the RPC with its result. rest receives
 // the same context as a regular handler, and the CancelListener is no longer called. If the client has
 // already reset the stream, Continue ends the RPC and returns false.
-func (d *Deferred) Continue(rest func(context.Context) (response any, err error)) bool {
+func (d *DeferredCall) Continue(rest func(context.Context) (response any, err error)) bool {
 	x, c := (*stream)(d), d.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -148,11 +148,11 @@ func (d *Deferred) Continue(rest func(context.Context) (response any, err error)
 		x.handlerReturned()
 		return false
 	}
-	x.forgetter, x.handedOver = nil, true
-	x.makeContext()
-	c.s.workers.do(function(func() {
+	x.cancelListener, x.continued = nil, true
+	x.ensureContext()
+	c.s.workers.submit(taskFunc(func() {
 		response, err := rest(x.handlerContext())
-		x.answer(response, err, true)
+		x.respond(response, err, true)
 	}))
 	return true
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // An InlineHandler serves the RPCs that it can, and the regular handler serves the rest.
-func TestCallsAnsweredAtOnce(t *testing.T) {
+func TestInlineHandler(t *testing.T) {
 	r := start(t, "transport")
 	said := metadata.AppendToOutgoingContext(t.Context(), "said", "x")
 	for range 3 { // the second call uses the first one's header fields
@@ -29,9 +29,9 @@ func TestCallsAnsweredAtOnce(t *testing.T) {
 			"now":                {said, "now", 3, codes.OK},
 			"later":              {said, "later", 5, codes.OK},
 			"an error":           {said, "fail", 0, codes.DataLoss},
-			"for the handler":    {said, "else", handlerAnswer, codes.OK},
-			"too long":           {said, strings.Repeat("x", 200), handlerAnswer, codes.OK},
-			"other header field": {t.Context(), "now", handlerAnswer, codes.OK},
+			"for the handler":    {said, "else", handlerDeleteCount, codes.OK},
+			"too long":           {said, strings.Repeat("x", 200), handlerDeleteCount, codes.OK},
+			"other header field": {t.Context(), "now", handlerDeleteCount, codes.OK},
 		} {
 			resp, err := pb.NewKVClient(r.conn).DeleteRange(tc.ctx, &pb.DeleteRangeRequest{Key: []byte(tc.key)})
 			if status.Code(err) != tc.code || resp.GetDeleted() != tc.deleted {
@@ -39,13 +39,13 @@ func TestCallsAnsweredAtOnce(t *testing.T) {
 			}
 		}
 	}
-	if u := r.onlyConn(t).usageNow(); u.requestBytes != 0 || u.completeBytes != 0 || u.answerBytes != 0 || u.abandoned != 0 || u.unfinished != 0 {
+	if u := r.onlyConn(t).usageNow(); u.requestBytes != 0 || u.completeRequestBytes != 0 || u.unreadResponseBytes != 0 || u.abandonedHandlers != 0 || u.incompleteRequests != 0 {
 		t.Errorf("at last, %+v", u)
 	}
 }
 
 // A client with a closed window gets the response once it opens the window.
-func TestAnswerWaitsForClientWindow(t *testing.T) {
+func TestResponseWaitsForClientWindow(t *testing.T) {
 	w := dialRaw(t, start(t, "transport").addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
 	for i, key := range []string{"now", "later"} {
 		id := uint32(2*i + 1)
@@ -59,13 +59,13 @@ func TestAnswerWaitsForClientWindow(t *testing.T) {
 }
 
 // Respond may be called after the connection has closed.
-func TestAnswerAfterConnectionEnds(t *testing.T) {
-	calls := make(chan *Deferred)
+func TestRespondAfterConnectionCloses(t *testing.T) {
+	calls := make(chan *DeferredCall)
 	r := startWith(t, func(o *Options) {
-		o.AtOnce = map[string]AtOnce{pb.KV_DeleteRange_FullMethodName: func(context.Context) Answerer {
-			return func(d *Deferred, _, _ []byte) ([]byte, Outcome) {
+		o.InlineHandlers = map[string]InlineHandlerFactory{pb.KV_DeleteRange_FullMethodName: func(context.Context) InlineHandler {
+			return func(d *DeferredCall, _, _ []byte) ([]byte, InlineResult) {
 				calls <- d
-				return nil, AnsweredLater
+				return nil, InlineDeferred
 			}
 		}}
 	})
@@ -75,26 +75,28 @@ func TestAnswerAfterConnectionEnds(t *testing.T) {
 	w.must(w.WriteData(1, true, request(t, &pb.DeleteRangeRequest{Key: []byte("x")})))
 	held := <-calls
 	forgotten := make(chan struct{})
-	held.Forget(forgetter(func() { close(forgotten) }))
+	held.NotifyOnCancel(cancelListenerFunc(func() { close(forgotten) }))
 	w.must(w.nc.Close())
 	<-forgotten
-	held.Answer(&pb.DeleteRangeResponse{}, nil)
-	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandoned == 0 && u.requestBytes == 0 })
+	held.Respond(&pb.DeleteRangeResponse{}, nil)
+	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandonedHandlers == 0 && u.requestBytes == 0 })
 }
 
 // If the client cancels after Continue, the CancelListener must not end the RPC, because the handler counts
 // until it returns. NotifyOnCancel may be called before or after Continue.
-func TestGiveUpAfterHandler(t *testing.T) {
-	forget := func(d *Deferred) { d.Forget(forgetter(func() { d.Answer(nil, context.Canceled) })) }
-	t.Run("after", func(t *testing.T) { testGiveUpAfterHandler(t, forget, func(*Deferred) {}) })
-	t.Run("before", func(t *testing.T) { testGiveUpAfterHandler(t, func(*Deferred) {}, forget) })
+func TestCancelAfterContinue(t *testing.T) {
+	forget := func(d *DeferredCall) {
+		d.NotifyOnCancel(cancelListenerFunc(func() { d.Respond(nil, context.Canceled) }))
+	}
+	t.Run("after", func(t *testing.T) { testCancelAfterContinue(t, forget, func(*DeferredCall) {}) })
+	t.Run("before", func(t *testing.T) { testCancelAfterContinue(t, func(*DeferredCall) {}, forget) })
 }
 
-func testGiveUpAfterHandler(t *testing.T, before, after func(*Deferred)) {
+func testCancelAfterContinue(t *testing.T, before, after func(*DeferredCall)) {
 	began, release := make(chan struct{}), make(chan struct{})
 	r := startWith(t, func(o *Options) {
-		o.AtOnce = map[string]AtOnce{pb.Maintenance_Defragment_FullMethodName: func(context.Context) Answerer {
-			return func(d *Deferred, _, _ []byte) ([]byte, Outcome) {
+		o.InlineHandlers = map[string]InlineHandlerFactory{pb.Maintenance_Defragment_FullMethodName: func(context.Context) InlineHandler {
+			return func(d *DeferredCall, _, _ []byte) ([]byte, InlineResult) {
 				before(d)
 				d.Continue(func(context.Context) (any, error) {
 					close(began)
@@ -102,7 +104,7 @@ func testGiveUpAfterHandler(t *testing.T, before, after func(*Deferred)) {
 					return &pb.DefragmentResponse{}, nil
 				})
 				after(d)
-				return nil, AnsweredLater
+				return nil, InlineDeferred
 			}
 		}}
 	})
@@ -115,22 +117,22 @@ func testGiveUpAfterHandler(t *testing.T, before, after func(*Deferred)) {
 	w.must(w.WriteData(3, true, emptyMessage))
 	w.readReply()
 	c := r.onlyConn(t)
-	if n := c.usageNow().abandoned; n != 1 {
+	if n := c.usageNow().abandonedHandlers; n != 1 {
 		t.Errorf("%d handlers are counted", n)
 	}
 	close(release)
-	eventually(t, "nothing is counted any more", func() bool { return c.usageNow().abandoned == 0 })
+	eventually(t, "nothing is counted any more", func() bool { return c.usageNow().abandonedHandlers == 0 })
 }
 
-type forgetCount int
+type cancelCounter int
 
-func (n *forgetCount) Forgotten() { *n++ }
+func (n *cancelCounter) OnCancel() { *n++ }
 
 // OnCancel is called once, even if the RPC ends concurrently with NotifyOnCancel.
-func TestForgottenIsCalledOnce(t *testing.T) {
+func TestOnCancelIsCalledOnce(t *testing.T) {
 	x := &stream{c: new(conn), closed: true}
-	var told forgetCount
-	(*Deferred)(x).Forget(&told)
+	var told cancelCounter
+	(*DeferredCall)(x).NotifyOnCancel(&told)
 	x.abort()
 	if told != 1 {
 		t.Errorf("told %d times", told)
@@ -139,14 +141,14 @@ func TestForgottenIsCalledOnce(t *testing.T) {
 
 // Streams are recycled after their responses. Each RPC must still get its own response, even while others are
 // canceled.
-func TestLaterAnswersReachTheirCalls(t *testing.T) {
+func TestRecycledStreamsGetOwnResponses(t *testing.T) {
 	r := startWith(t, func(o *Options) {
-		o.AtOnce = map[string]AtOnce{pb.KV_DeleteRange_FullMethodName: func(context.Context) Answerer {
-			return func(d *Deferred, request, _ []byte) ([]byte, Outcome) {
+		o.InlineHandlers = map[string]InlineHandlerFactory{pb.KV_DeleteRange_FullMethodName: func(context.Context) InlineHandler {
+			return func(d *DeferredCall, request, _ []byte) ([]byte, InlineResult) {
 				answer := &pb.DeleteRangeResponse{Deleted: int64(len(request))}
-				d.Go(func() { d.Answer(answer, nil) })
-				d.Forget(forgetter(func() { d.Answer(nil, context.Canceled) }))
-				return nil, AnsweredLater
+				d.Go(func() { d.Respond(answer, nil) })
+				d.NotifyOnCancel(cancelListenerFunc(func() { d.Respond(nil, context.Canceled) }))
+				return nil, InlineDeferred
 			}
 		}}
 	})
@@ -171,5 +173,5 @@ func TestLaterAnswersReachTheirCalls(t *testing.T) {
 	}
 	clients.Wait()
 	c := r.onlyConn(t)
-	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandoned == 0 && u.requestBytes == 0 })
+	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandonedHandlers == 0 && u.requestBytes == 0 })
 }

@@ -32,17 +32,17 @@ const (
 	connWindow   = 4 << 20
 	// maxWriteBufferBytes limits the message data in conn.writeBuf. Further data waits in its streams. Header
 	// blocks and replies to control frames are appended regardless.
-	outBytes = 64 << 10
+	maxWriteBufferBytes = 64 << 10
 	// maxPooledBufferBytes is the largest capacity at which a buffer is returned to the pool.
-	maxReusedBytes = 128 << 10
+	maxPooledBufferBytes = 128 << 10
 	// pauseReadingBytes is the size of conn.writeBuf at which the server stops reading from a client that is
 	// not reading itself.
-	unreadBytes = 1 << 20
+	pauseReadingBytes = 1 << 20
 	// lingerTimeout is how long the server waits for the client to close the connection after the last frame.
 	// If the server closed it with unread data pending, the client's kernel would discard that frame.
-	lingerTime = time.Second
+	lingerTimeout = time.Second
 	// prefaceTimeout is how long a client may take to send the HTTP/2 connection preface.
-	greetingTime = 2 * time.Minute
+	prefaceTimeout = 2 * time.Minute
 )
 
 // drainPing is the payload of the PING that follows the first GOAWAY. The client's acknowledgment arrives
@@ -56,9 +56,9 @@ type conn struct {
 	ctx context.Context // carries the peer, and is the parent of all RPC contexts
 	// createdAt is when the connection was accepted. lastRead is when data last arrived, in nanoseconds since
 	// createdAt.
-	begin    time.Time
-	lastRead atomic.Int64
-	secure   bool // the connection uses TLS
+	createdAt time.Time
+	lastRead  atomic.Int64
+	secure    bool // the connection uses TLS
 
 	// Only the reader uses the next three fields. socket is nil with TLS, or if nc does not expose its file
 	// descriptor. useSocket is set once nc has no buffered data left, so that the reader can use the socket
@@ -70,27 +70,27 @@ type conn struct {
 	mu sync.Mutex
 	// writeBuf holds the frames to write next. It comes from writeBufferPool, and is nil if there are no
 	// frames.
-	out *[]byte
+	writeBuf *[]byte
 	// writing is set while a goroutine is responsible for writing writeBuf.
 	writing bool
 	// writeBufTaken is signaled when a goroutine takes writeBuf to write it, and when the connection closes.
-	outTaken *sync.Cond
-	closed   bool
+	writeBufTaken *sync.Cond
+	closed        bool
 	// streams holds the open streams. lastID is the highest stream ID that the client has used.
 	streams map[uint32]*stream
 	lastID  uint32
 	// parked holds the streams whose data waits for flow control or for space in writeBuf, oldest first.
-	parked []*stream
-	window int64 // the connection's remaining send window
-	peer   peerSettings
-	fields fieldWriter
+	parked        []*stream
+	sendWindow    int64 // the connection's remaining send window
+	peer          peerSettings
+	headerEncoder headerEncoder
 	// prefaceDone is set once the client's preface has arrived and the server's first frames are queued.
-	greeted bool
+	prefaceDone bool
 	// draining is set after the first GOAWAY of a graceful shutdown. closing is set after the final GOAWAY:
 	// new streams are ignored, and the connection closes after the last RPC. reconnectForced is set by
 	// forceReconnect.
-	draining, leaving, dismissed bool
-	alive                        pings
+	draining, closing, reconnectForced bool
+	keepalive                          keepaliveState
 	usage
 }
 
@@ -103,11 +103,11 @@ type peerSettings struct {
 // newConn creates a connection. ctx becomes the parent of all its RPC contexts.
 func newConn(s *Server, nc net.Conn, ctx context.Context) *conn {
 	c := &conn{
-		s: s, nc: nc, ctx: ctx, begin: time.Now(), streams: map[uint32]*stream{}, window: initialWindow,
+		s: s, nc: nc, ctx: ctx, createdAt: time.Now(), streams: map[uint32]*stream{}, sendWindow: initialWindow,
 		peer: peerSettings{window: initialWindow, maxFrame: initialMaxFrame},
 	}
-	c.outTaken = sync.NewCond(&c.mu)
-	c.fields.init()
+	c.writeBufTaken = sync.NewCond(&c.mu)
+	c.headerEncoder.init()
 	if p, ok := peer.FromContext(ctx); ok {
 		_, c.secure = p.AuthInfo.(credentials.TLSInfo)
 	}
@@ -127,7 +127,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		n, err = c.nc.Read(b)
 		c.useSocket = c.socket != nil && n < len(b)
 	}
-	c.lastRead.Store(int64(time.Since(c.begin)))
+	c.lastRead.Store(int64(time.Since(c.createdAt)))
 	return n, err
 }
 
@@ -135,56 +135,56 @@ func (c *conn) Read(b []byte) (int, error) {
 func (c *conn) serve() {
 	defer c.close()
 	r := newReader(c)
-	if err := r.greet(); err != nil {
+	if err := r.exchangePreface(); err != nil {
 		return // the client may not speak HTTP/2, so send no GOAWAY
 	}
 	c.mu.Lock()
-	c.alive.timer = time.AfterFunc(c.s.o.Keepalive.Time, c.checkAlive)
+	c.keepalive.timer = time.AfterFunc(c.s.opts.Keepalive.Time, c.checkKeepalive)
 	c.mu.Unlock()
-	defer c.alive.timer.Stop()
+	defer c.keepalive.timer.Stop()
 	r.run()
 }
 
 // writeBufferPool provides conn.writeBuf, so that an idle connection holds no write buffer.
-var buffers = sync.Pool{New: func() any { return new([]byte) }}
+var writeBufferPool = sync.Pool{New: func() any { return new([]byte) }}
 
 // writeBuffer returns the contents of writeBuf for the caller to append to.
-func (c *conn) outBuffer() []byte {
-	if c.out == nil {
-		c.out = buffers.Get().(*[]byte)
+func (c *conn) writeBuffer() []byte {
+	if c.writeBuf == nil {
+		c.writeBuf = writeBufferPool.Get().(*[]byte)
 	}
-	return *c.out
+	return *c.writeBuf
 }
 
-func (c *conn) queued() int {
-	if c.out == nil {
+func (c *conn) bufferedBytes() int {
+	if c.writeBuf == nil {
 		return 0
 	}
-	return len(*c.out)
+	return len(*c.writeBuf)
 }
 
 // queueFrame appends an infrequent frame using an http2.Framer. Frequent frame types are encoded by hand.
-func (c *conn) frame(write func(*http2.Framer) error) {
+func (c *conn) queueFrame(write func(*http2.Framer) error) {
 	if c.closed {
 		return
 	}
-	b := bytes.NewBuffer(c.outBuffer())
+	b := bytes.NewBuffer(c.writeBuffer())
 	if err := write(http2.NewFramer(b, nil)); err != nil {
 		panic(err) // the buffer cannot fail, so the frame is invalid
 	}
-	*c.out = b.Bytes()
+	*c.writeBuf = b.Bytes()
 }
 
 // appendFrameHeader appends a frame header (RFC 9113, 4.1).
-func appendFrame(b []byte, length int, kind http2.FrameType, flags http2.Flags, id uint32) []byte {
+func appendFrameHeader(b []byte, length int, kind http2.FrameType, flags http2.Flags, id uint32) []byte {
 	b = append(b, byte(length>>16), byte(length>>8), byte(length), byte(kind), byte(flags))
 	return binary.BigEndian.AppendUint32(b, id)
 }
 
 // tryBecomeWriter reports whether the caller has become responsible for writing writeBuf. If so, the caller
 // must release mu and then call write.
-func (c *conn) claimWrite() bool {
-	if c.writing || c.out == nil {
+func (c *conn) tryBecomeWriter() bool {
+	if c.writing || c.writeBuf == nil {
 		return false
 	}
 	c.writing = true
@@ -193,8 +193,8 @@ func (c *conn) claimWrite() bool {
 
 // yieldAndWrite writes writeBuf. If other streams are open, it yields first so that their frames share the
 // system call.
-func (c *conn) writeAfterOthers(others bool) {
-	if others {
+func (c *conn) yieldAndWrite(hasOtherStreams bool) {
+	if hasOtherStreams {
 		runtime.Gosched()
 	}
 	c.write()
@@ -204,7 +204,7 @@ func (c *conn) writeAfterOthers(others bool) {
 // caller can continue.
 func (c *conn) write() {
 	c.mu.Lock()
-	b := c.takeOut()
+	b := c.takeWriteBuffer()
 	c.mu.Unlock()
 	if b == nil {
 		c.afterWrite()
@@ -214,17 +214,17 @@ func (c *conn) write() {
 }
 
 // takeWriteBuffer detaches writeBuf and returns it for the caller to write.
-func (c *conn) takeOut() *[]byte {
-	b := c.out
-	c.out = nil
-	c.outTaken.Broadcast()
+func (c *conn) takeWriteBuffer() *[]byte {
+	b := c.writeBuf
+	c.writeBuf = nil
+	c.writeBufTaken.Broadcast()
 	return b
 }
 
 // writeFrom writes a buffer, starting at the given offset.
 func (c *conn) writeFrom(b *[]byte, from int) {
 	_, err := c.nc.Write((*b)[from:])
-	recycle(b)
+	recycleWriteBuffer(b)
 	if err != nil {
 		c.close()
 		return
@@ -232,9 +232,9 @@ func (c *conn) writeFrom(b *[]byte, from int) {
 	c.afterWrite()
 }
 
-func recycle(b *[]byte) {
-	if *b = (*b)[:0]; cap(*b) <= maxReusedBytes {
-		buffers.Put(b)
+func recycleWriteBuffer(b *[]byte) {
+	if *b = (*b)[:0]; cap(*b) <= maxPooledBufferBytes {
+		writeBufferPool.Put(b)
 	}
 }
 
@@ -243,12 +243,12 @@ func recycle(b *[]byte) {
 func (c *conn) afterWrite() {
 	c.mu.Lock()
 	c.sendParked()
-	more := c.out != nil
+	more := c.writeBuf != nil
 	c.writing = more
 	c.linger()
 	c.mu.Unlock()
 	if more {
-		c.s.workers.do((*writer)(c))
+		c.s.workers.submit((*writeTask)(c))
 	}
 }
 
@@ -260,18 +260,18 @@ func (c *conn) flush() error {
 	}
 	c.mustFlush = false
 	c.mu.Lock()
-	if !c.claimWrite() {
+	if !c.tryBecomeWriter() {
 		c.mu.Unlock()
 		return nil
 	}
-	b := c.takeOut()
+	b := c.takeWriteBuffer()
 	c.mu.Unlock()
 	n, err := c.socket.write(*b)
 	if err == nil && n < len(*b) {
-		c.s.workers.do(function(func() { c.writeFrom(b, n) }))
+		c.s.workers.submit(taskFunc(func() { c.writeFrom(b, n) }))
 		return nil
 	}
-	recycle(b)
+	recycleWriteBuffer(b)
 	if err == nil {
 		c.afterWrite()
 	}
@@ -280,30 +280,30 @@ func (c *conn) flush() error {
 
 // linger arranges for a closing connection to be closed lingerTimeout after its last byte is written.
 func (c *conn) linger() {
-	if c.leaving && len(c.streams) == 0 && !c.writing && c.out == nil {
-		_ = c.nc.SetReadDeadline(time.Now().Add(lingerTime)) // fails only if the connection is closed
+	if c.closing && len(c.streams) == 0 && !c.writing && c.writeBuf == nil {
+		_ = c.nc.SetReadDeadline(time.Now().Add(lingerTimeout)) // fails only if the connection is closed
 	}
 }
 
 // writeTask is the worker task that writes a connection's buffer.
-type writer conn
+type writeTask conn
 
-func (w *writer) run() { (*conn)(w).write() }
+func (w *writeTask) run() { (*conn)(w).write() }
 
 // scheduleWrite makes a worker write writeBuf. A reader without a socket depends on this: if it wrote itself,
 // it could deadlock with a client that is also blocked in a write.
-func (c *conn) writeSoon() {
-	if c.claimWrite() {
-		c.s.workers.do((*writer)(c))
+func (c *conn) scheduleWrite() {
+	if c.tryBecomeWriter() {
+		c.s.workers.submit((*writeTask)(c))
 	}
 }
 
 // flushBeforeRead ensures that writeBuf is written before the reader blocks on the client. Only the reader
 // may call it.
-func (c *conn) writeBeforeReading() {
+func (c *conn) flushBeforeRead() {
 	if !c.useSocket {
-		c.writeSoon()
-	} else if c.out != nil && !c.writing {
+		c.scheduleWrite()
+	} else if c.writeBuf != nil && !c.writing {
 		c.mustFlush = true
 	}
 }
@@ -311,7 +311,7 @@ func (c *conn) writeBeforeReading() {
 // sendParked sends the data of parked streams, as far as flow control and maxWriteBufferBytes allow. It then
 // starts queued RPCs, because unread responses may have drained.
 func (c *conn) sendParked() {
-	for n := len(c.parked); n > 0 && c.window > 0 && c.queued() < outBytes; n-- {
+	for n := len(c.parked); n > 0 && c.sendWindow > 0 && c.bufferedBytes() < maxWriteBufferBytes; n-- {
 		x := c.parked[0]
 		c.parked = c.parked[1:]
 		x.parked = false
@@ -331,16 +331,16 @@ func (c *conn) close() {
 		return
 	}
 	c.closed = true
-	c.out, c.parked, c.waiting, c.stalled = nil, nil, nil, nil
+	c.writeBuf, c.parked, c.waiting, c.stalled = nil, nil, nil, nil
 	ended := make([]*stream, 0, len(c.streams))
 	for _, x := range c.streams {
 		x.drop()
 		ended = append(ended, x)
 	}
 	clear(c.streams)
-	c.outTaken.Broadcast()
-	if c.untaken != nil {
-		c.untaken.Stop()
+	c.writeBufTaken.Broadcast()
+	if c.sendTimer != nil {
+		c.sendTimer.Stop()
 	}
 	c.mu.Unlock()
 	_ = c.nc.Close() // makes the reader's next read fail
@@ -350,42 +350,42 @@ func (c *conn) close() {
 }
 
 // deleteStream removes a stream that has finished or was reset.
-func (c *conn) forget(x *stream) {
+func (c *conn) deleteStream(x *stream) {
 	delete(c.streams, x.id)
 	c.linger()
 }
 
 // queueReset appends an RST_STREAM frame.
-func (c *conn) reset(id uint32, code http2.ErrCode) {
+func (c *conn) queueReset(id uint32, code http2.ErrCode) {
 	if c.closed {
 		return
 	}
-	b := appendFrame(c.outBuffer(), 4, http2.FrameRSTStream, 0, id)
-	*c.out = binary.BigEndian.AppendUint32(b, uint32(code))
+	b := appendFrameHeader(c.writeBuffer(), 4, http2.FrameRSTStream, 0, id)
+	*c.writeBuf = binary.BigEndian.AppendUint32(b, uint32(code))
 }
 
 // drain starts a graceful shutdown by telling the client to open no more streams.
 func (c *conn) drain() {
 	c.mu.Lock()
-	if !c.greeted {
+	if !c.prefaceDone {
 		c.mu.Unlock()
 		c.close()
 		return
 	}
 	defer c.mu.Unlock()
-	if c.draining || c.leaving {
+	if c.draining || c.closing {
 		return
 	}
 	c.draining = true
-	c.frame(func(fr *http2.Framer) error { return fr.WriteGoAway(maxStreamID, http2.ErrCodeNo, nil) })
-	c.frame(func(fr *http2.Framer) error { return fr.WritePing(false, drainPing) })
-	c.writeSoon()
+	c.queueFrame(func(fr *http2.Framer) error { return fr.WriteGoAway(maxStreamID, http2.ErrCodeNo, nil) })
+	c.queueFrame(func(fr *http2.Framer) error { return fr.WritePing(false, drainPing) })
+	c.scheduleWrite()
 }
 
 // sendFinalGoAway makes the connection ignore new streams and close after the last running RPC.
-func (c *conn) leave() {
-	if !c.leaving {
-		c.leaving = true
-		c.frame(func(fr *http2.Framer) error { return fr.WriteGoAway(c.lastID, http2.ErrCodeNo, nil) })
+func (c *conn) sendFinalGoAway() {
+	if !c.closing {
+		c.closing = true
+		c.queueFrame(func(fr *http2.Framer) error { return fr.WriteGoAway(c.lastID, http2.ErrCodeNo, nil) })
 	}
 }

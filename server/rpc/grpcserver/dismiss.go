@@ -11,30 +11,30 @@ import (
 
 // statusReconnect ends the streaming RPCs of a connection that is forced to reconnect. Clients react as if
 // the member had stopped, and continue on a new connection.
-var errDismissed = status.New(codes.Unavailable, "the connection was closed because the client must authenticate again")
+var statusReconnect = status.New(codes.Unavailable, "the connection was closed because the client must authenticate again")
 
 // reconnectGracePeriod is how long running RPCs may continue after a forced reconnect. A write waits for the
 // rate limiter and then for a quorum, and both waits have shorter timeouts.
-const lastAnswersTime = 15 * time.Second
+const reconnectGracePeriod = 15 * time.Second
 
 // ForceReconnect closes the connection of the RPC in ctx, so that the client performs a new handshake against
 // the current CAs. started must be true if the RPC may have had an effect; otherwise the stream is refused,
 // and gRPC clients retry it transparently even if it is a write. ForceReconnect is a no-op for RPCs of
 // another server implementation.
-func Dismiss(ctx context.Context, begun bool) {
-	x := streamOf(ctx)
+func ForceReconnect(ctx context.Context, started bool) {
+	x := streamFromContext(ctx)
 	switch {
 	case x == nil:
-	case begun:
-		x.c.dismiss(nil)
+	case started:
+		x.c.forceReconnect(nil)
 	default:
-		x.c.dismiss(x)
+		x.c.forceReconnect(x)
 	}
 }
 
 // ForceReconnect closes every connection for which stale returns true, so that its client must authenticate
 // again. The context passed to stale carries the peer.
-func (s *Server) Dismiss(stale func(context.Context) bool) {
+func (s *Server) ForceReconnect(stale func(context.Context) bool) {
 	s.mu.Lock()
 	conns := make([]*conn, 0, len(s.conns))
 	for c := range s.conns {
@@ -43,7 +43,7 @@ func (s *Server) Dismiss(stale func(context.Context) bool) {
 	s.mu.Unlock()
 	for _, c := range conns {
 		if stale(c.ctx) {
-			c.dismiss(nil)
+			c.forceReconnect(nil)
 		}
 	}
 }
@@ -51,36 +51,36 @@ func (s *Server) Dismiss(stale func(context.Context) bool) {
 // forceReconnect sends GOAWAY and ends the connection's RPCs. Unary RPCs that have started still get their
 // responses, because they may have had an effect and must not be retried. retryable, if not nil, is an RPC
 // that has started but has had no effect.
-func (c *conn) dismiss(untouched *stream) {
+func (c *conn) forceReconnect(retryable *stream) {
 	c.mu.Lock()
-	if !c.greeted {
+	if !c.prefaceDone {
 		c.mu.Unlock()
 		c.close()
 		return
 	}
-	c.leave()
-	if !c.dismissed {
-		c.dismissed = true
-		time.AfterFunc(lastAnswersTime, c.close)
+	c.sendFinalGoAway()
+	if !c.reconnectForced {
+		c.reconnectForced = true
+		time.AfterFunc(reconnectGracePeriod, c.close)
 	}
 	ended := make([]*stream, 0, len(c.streams))
 	for _, x := range c.streams {
 		switch {
-		case x == untouched, !x.running && x.final == nil:
+		case x == retryable, !x.running && x.finalStatus == nil:
 			c.resetCall(x, http2.ErrCodeRefusedStream) // gRPC clients retry it
 		case x.isUnary():
 			continue
-		case x.unsentLen > 0 && !x.head.web:
+		case x.unsentBytes > 0 && !x.reqHeader.isHTTP:
 			// A client treats a status in the middle of a message as an internal error, but a closed
 			// connection as retryable.
 			x.drop()
-			c.forget(x)
+			c.deleteStream(x)
 		default:
-			c.refuse(x, errDismissed)
+			c.reject(x, statusReconnect)
 		}
 		ended = append(ended, x)
 	}
-	c.writeSoon()
+	c.scheduleWrite()
 	c.mu.Unlock()
 	for _, x := range ended {
 		x.abort()

@@ -14,11 +14,13 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-func dismissAll(s server) { s.(*Server).Dismiss(func(context.Context) bool { return true }) }
+func forceReconnectAll(s server) {
+	s.(*Server).ForceReconnect(func(context.Context) bool { return true })
+}
 
 // A unary RPC that has started still gets its response, because it may have had an effect. Streams end, and
 // the client continues on a new connection.
-func TestDismissedCallsGetTheirAnswers(t *testing.T) {
+func TestForceReconnectFinishesUnaryRPCs(t *testing.T) {
 	r := start(t, "transport")
 	kv := pb.NewKVClient(r.conn)
 	answered := make(chan error, 1)
@@ -37,7 +39,7 @@ func TestDismissedCallsGetTheirAnswers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dismissAll(r.server)
+	forceReconnectAll(r.server)
 	if _, err := watch.Recv(); status.Code(err) != codes.Unavailable {
 		t.Errorf("the watch ends with %v", err)
 	}
@@ -51,7 +53,7 @@ func TestDismissedCallsGetTheirAnswers(t *testing.T) {
 }
 
 // A stream that is cut off in the middle of a message ends like any other.
-func TestDismissedInAMessage(t *testing.T) {
+func TestForceReconnectMidMessage(t *testing.T) {
 	r := start(t, "transport", grpc.WithStaticStreamWindowSize(65_535))
 	s, err := pb.NewMaintenanceClient(r.conn).Snapshot(t.Context(), &pb.SnapshotRequest{})
 	if err == nil {
@@ -64,9 +66,9 @@ func TestDismissedInAMessage(t *testing.T) {
 	eventually(t, "the window ends in the second message", func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		return len(c.parked) == 1 && c.parked[0].window == 0
+		return len(c.parked) == 1 && c.parked[0].sendWindow == 0
 	})
-	dismissAll(r.server)
+	forceReconnectAll(r.server)
 	for err == nil {
 		_, err = s.Recv()
 	}
@@ -76,13 +78,13 @@ func TestDismissedInAMessage(t *testing.T) {
 }
 
 // An RPC that has not started is refused, so that clients retry it.
-func TestDismissedBeforeItBegins(t *testing.T) {
+func TestForceReconnectBeforeRPCStarts(t *testing.T) {
 	r := start(t, "transport")
 	w := dialRaw(t, r.addr)
 	w.headers(1, false)
 	c := r.onlyConn(t)
-	eventually(t, "the call waits for its request", func() bool { return c.usageNow().unfinished == 1 })
-	dismissAll(r.server)
+	eventually(t, "the call waits for its request", func() bool { return c.usageNow().incompleteRequests == 1 })
+	forceReconnectAll(r.server)
 	for _, want := range []string{"away:NO_ERROR", "reset:REFUSED_STREAM"} {
 		if heard := w.readReply(); heard != want {
 			t.Errorf("heard %s, want %s", heard, want)
@@ -91,7 +93,7 @@ func TestDismissedBeforeItBegins(t *testing.T) {
 }
 
 // An HTTP response that is cut off does not look complete.
-func TestDismissedHTTP(t *testing.T) {
+func TestForceReconnectDuringHTTPResponse(t *testing.T) {
 	begun := make(chan struct{})
 	mux := http.NewServeMux()
 	mux.HandleFunc("/long", func(w http.ResponseWriter, _ *http.Request) {
@@ -123,7 +125,7 @@ func TestDismissedHTTP(t *testing.T) {
 	defer long.Body.Close()
 	go func() {
 		<-begun
-		dismissAll(s)
+		forceReconnectAll(s)
 	}()
 	if silent, err := get("/silent"); err == nil {
 		_ = silent.Body.Close()

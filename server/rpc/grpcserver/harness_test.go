@@ -36,11 +36,11 @@ type echo struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedWatchServer
 	pb.UnimplementedMaintenanceServer
-	entered        chan struct{} // Compact and Txn send here before they wait
-	left           chan error    // Compact sends here why it has ended
-	release        chan struct{} // Defragment and Txn wait until it is closed
-	defragments    *atomic.Int64 // calls of Defragment that have started
-	answeredInline *atomic.Int64 // requests that Watch's inline message handler has served
+	entered      chan struct{} // Compact and Txn send here before they wait
+	left         chan error    // Compact sends here why it has ended
+	release      chan struct{} // Defragment and Txn wait until it is closed
+	defragments  *atomic.Int64 // calls of Defragment that have started
+	servedInline *atomic.Int64 // requests that Watch's inline message handler has served
 }
 
 func (e echo) Txn(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error) {
@@ -78,14 +78,14 @@ func (e echo) Compact(ctx context.Context, _ *pb.CompactionRequest) (*pb.Compact
 // Watch echoes the key of each request until the client closes the stream. Keys that start with "brief" are
 // served inline if the server supports it.
 func (e echo) Watch(s pb.Watch_WatchServer) error {
-	AnswerAtOnce(s.Context(), func(message, to []byte) ([]byte, bool) {
+	SetInlineMessageHandler(s.Context(), func(message, dst []byte) ([]byte, bool) {
 		var brief pb.WatchRequest
 		if proto.Unmarshal(message, &brief) != nil || !bytes.HasPrefix(brief.GetCreateRequest().GetKey(), []byte("brief")) {
 			return nil, false
 		}
-		e.answeredInline.Add(1)
-		to, err := proto.MarshalOptions{}.MarshalAppend(to, &pb.WatchResponse{CancelReason: string(brief.GetCreateRequest().Key)})
-		return to, err == nil
+		e.servedInline.Add(1)
+		dst, err := proto.MarshalOptions{}.MarshalAppend(dst, &pb.WatchResponse{CancelReason: string(brief.GetCreateRequest().Key)})
+		return dst, err == nil
 	})
 	for {
 		r, err := s.Recv()
@@ -144,10 +144,10 @@ var kinds = map[string]func() server{
 func options() Options {
 	return Options{
 		Credentials: insecure.NewCredentials(), Codec: encoding.GetCodecV2(grpcproto.Name),
-		MaxReceiveBytes: maxReceiveBytes, MaxConcurrentStreams: maxStreams, UnreadBytes: 1 << 20,
-		Enforcement: keepalive.EnforcementPolicy{MinTime: time.Second},
-		Keepalive:   keepalive.ServerParameters{Time: time.Hour, Timeout: time.Minute},
-		AtOnce:      map[string]AtOnce{pb.KV_DeleteRange_FullMethodName: deleteAtOnce}, AtOnceBytes: 100,
+		MaxReceiveBytes: maxReceiveBytes, MaxConcurrentStreams: maxStreams, MaxUnreservedBytes: 1 << 20,
+		Enforcement:    keepalive.EnforcementPolicy{MinTime: time.Second},
+		Keepalive:      keepalive.ServerParameters{Time: time.Hour, Timeout: time.Minute},
+		InlineHandlers: map[string]InlineHandlerFactory{pb.KV_DeleteRange_FullMethodName: deleteInline}, MaxInlineBytes: 100,
 		Unary: func(ctx context.Context, r any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 			return next(ctx, r)
 		},
@@ -159,44 +159,44 @@ func options() Options {
 
 // DeleteRange responds with a count that identifies the regular handler.
 func (echo) DeleteRange(context.Context, *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
-	return &pb.DeleteRangeResponse{Deleted: handlerAnswer}, nil
+	return &pb.DeleteRangeResponse{Deleted: handlerDeleteCount}, nil
 }
 
 // handlerDeleteCount is the count from DeleteRange's regular handler. deleteInline responds with the key's
 // length.
-const handlerAnswer = 1000
+const handlerDeleteCount = 1000
 
 // deleteInline is the InlineHandlerFactory for DeleteRange. The key selects the result. RPCs without "said"
 // in their metadata go to the regular handler.
-func deleteAtOnce(ctx context.Context) Answerer {
+func deleteInline(ctx context.Context) InlineHandler {
 	if md, _ := metadata.FromIncomingContext(ctx); len(md["said"]) == 0 {
 		return nil
 	}
-	return func(d *Deferred, request, to []byte) ([]byte, Outcome) {
+	return func(d *DeferredCall, request, dst []byte) ([]byte, InlineResult) {
 		var r pb.DeleteRangeRequest
 		if err := proto.Unmarshal(request, &r); err != nil {
 			panic(err)
 		}
-		to, err := proto.MarshalOptions{}.MarshalAppend(to, &pb.DeleteRangeResponse{Deleted: int64(len(r.Key))})
+		dst, err := proto.MarshalOptions{}.MarshalAppend(dst, &pb.DeleteRangeResponse{Deleted: int64(len(r.Key))})
 		if err != nil {
 			panic(err)
 		}
 		switch string(r.Key) {
 		case "now":
-			return to, Answered
+			return dst, InlineResponded
 		case "later":
-			d.Go(func() { d.Answer(&pb.DeleteRangeResponse{Deleted: int64(len(r.Key))}, nil) })
-			return nil, AnsweredLater
+			d.Go(func() { d.Respond(&pb.DeleteRangeResponse{Deleted: int64(len(r.Key))}, nil) })
+			return nil, InlineDeferred
 		case "fail":
-			d.Go(func() { d.Answer(nil, status.Error(codes.DataLoss, "as asked")) })
-			return nil, AnsweredLater
+			d.Go(func() { d.Respond(nil, status.Error(codes.DataLoss, "as asked")) })
+			return nil, InlineDeferred
 		}
-		return nil, ForHandler
+		return nil, InlineDeclined
 	}
 }
 
 func newEcho() echo {
-	return echo{release: make(chan struct{}), defragments: new(atomic.Int64), entered: make(chan struct{}, 1000), left: make(chan error, 1000), answeredInline: new(atomic.Int64)}
+	return echo{release: make(chan struct{}), defragments: new(atomic.Int64), entered: make(chan struct{}, 1000), left: make(chan error, 1000), servedInline: new(atomic.Int64)}
 }
 
 func registerEcho(r grpc.ServiceRegistrar, e echo) {
@@ -206,7 +206,7 @@ func registerEcho(r grpc.ServiceRegistrar, e echo) {
 }
 
 // testServer is a running server with a gRPC client.
-type running struct {
+type testServer struct {
 	server
 	echo
 	kind string
@@ -215,26 +215,26 @@ type running struct {
 	done chan error
 }
 
-func start(t *testing.T, kind string, options ...grpc.DialOption) *running {
+func start(t *testing.T, kind string, options ...grpc.DialOption) *testServer {
 	t.Helper()
 	return serve(t, kind, kinds[kind](), options...)
 }
 
 // startWith starts this package's server with other options.
-func startWith(t *testing.T, change func(*Options)) *running {
+func startWith(t *testing.T, change func(*Options)) *testServer {
 	t.Helper()
 	o := options()
 	change(&o)
 	return serve(t, "transport", NewServer(o))
 }
 
-func serve(t *testing.T, kind string, s server, options ...grpc.DialOption) *running {
+func serve(t *testing.T, kind string, s server, options ...grpc.DialOption) *testServer {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &running{server: s, kind: kind, addr: l.Addr().String(), done: make(chan error, 1),
+	r := &testServer{server: s, kind: kind, addr: l.Addr().String(), done: make(chan error, 1),
 		echo: newEcho()}
 	registerEcho(r, r.echo)
 	go func() { r.done <- r.Serve(l) }()
@@ -254,7 +254,7 @@ func serve(t *testing.T, kind string, s server, options ...grpc.DialOption) *run
 }
 
 // both runs a test against both kinds of servers.
-func both(t *testing.T, test func(*testing.T, context.Context, *running), options ...grpc.DialOption) {
+func both(t *testing.T, test func(*testing.T, context.Context, *testServer), options ...grpc.DialOption) {
 	for kind := range kinds {
 		t.Run(kind, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
@@ -265,6 +265,6 @@ func both(t *testing.T, test func(*testing.T, context.Context, *running), option
 }
 
 // cancelListenerFunc adapts a function to CancelListener.
-type forgetter func()
+type cancelListenerFunc func()
 
-func (f forgetter) Forgotten() { f() }
+func (f cancelListenerFunc) OnCancel() { f() }

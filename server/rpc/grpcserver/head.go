@@ -20,46 +20,46 @@ import (
 
 // requestHeader is the parsed and validated header block of a request. RPCs with identical fields on one
 // connection share a requestHeader.
-type head struct {
+type requestHeader struct {
 	fields []hpack.HeaderField // excluding grpc-timeout
 	method *method
-	// inlineHandler is what the method's InlineHandlerFactory returned for these fields.
-	answerer Answerer
-	ctx      context.Context // carries the peer and metadata, and is the parent of these RPCs' contexts
+	// inlineMessageHandler is what the method's InlineHandlerFactory returned for these fields.
+	inlineHandler InlineHandler
+	ctx           context.Context // carries the peer and metadata, and is the parent of these RPCs' contexts
 	// contentType is the content type of the response. compressor is the client's compressor, which is used
 	// for both request and response, or nil.
 	contentType string
 	compressor  encoding.Compressor
 	// rejection is the status with which the request is rejected, or nil if it is served. httpStatus is the
 	// corresponding HTTP status.
-	refusal    *status.Status
+	rejection  *status.Status
 	httpStatus int
 	// malformed is set if the fields violate HTTP/2.
 	malformed bool
 	// isHTTP is set if the request is not gRPC and goes to the HTTP handler.
-	web bool
+	isHTTP bool
 	// contentLength is -1 if the request has no content-length. expectsContinue is set if the client waits
 	// for "100 Continue" before it sends the body.
-	length          int64
+	contentLength   int64
 	expectsContinue bool
 	// size is the uncompressed size of all fields.
 	size int
 }
 
 // maxRejectionBytes limits the message of a rejection, which may quote the request.
-const maxRefusalBytes = 1 << 10
+const maxRejectionBytes = 1 << 10
 
-func (h *head) refuse(http int, code codes.Code, format string, args ...any) {
-	if h.refusal == nil {
+func (h *requestHeader) reject(httpStatus int, code codes.Code, format string, args ...any) {
+	if h.rejection == nil {
 		text := fmt.Sprintf(format, args...)
-		h.refusal, h.httpStatus = status.New(code, text[:min(len(text), maxRefusalBytes)]), http
+		h.rejection, h.httpStatus = status.New(code, text[:min(len(text), maxRejectionBytes)]), httpStatus
 	}
 }
 
 // parseRequestHeader validates the fields of a request in the same way as grpc.Server.
-func newHead(c *conn, fields []hpack.HeaderField) *head {
+func parseRequestHeader(c *conn, fields []hpack.HeaderField) *requestHeader {
 	s, ctx := c.s, c.ctx
-	h := &head{fields: slices.Clone(fields), contentType: contentType, httpStatus: http.StatusOK, malformed: !wellFormed(fields), length: -1}
+	h := &requestHeader{fields: slices.Clone(fields), contentType: contentType, httpStatus: http.StatusOK, malformed: !wellFormed(fields), contentLength: -1}
 	md, pseudo := metadata.MD{}, map[string]string{}
 	for _, f := range fields {
 		switch f.Name {
@@ -67,33 +67,33 @@ func newHead(c *conn, fields []hpack.HeaderField) *head {
 			pseudo[f.Name] = f.Value
 		case "grpc-encoding":
 			if h.compressor = encoding.GetCompressor(f.Value); h.compressor == nil && f.Value != encoding.Identity && f.Value != "" {
-				h.refuse(http.StatusOK, codes.Unimplemented, "grpc: Decompressor is not installed for grpc-encoding %q", f.Value)
+				h.reject(http.StatusOK, codes.Unimplemented, "grpc: Decompressor is not installed for grpc-encoding %q", f.Value)
 			}
 		case "content-length":
 			n, err := strconv.ParseInt(f.Value, 10, 64)
-			h.malformed = h.malformed || err != nil || n < 0 || h.length >= 0 && h.length != n
-			h.length = n
-			h.add(md, f)
+			h.malformed = h.malformed || err != nil || n < 0 || h.contentLength >= 0 && h.contentLength != n
+			h.contentLength = n
+			h.addMetadata(md, f)
 		default:
-			h.add(md, f)
+			h.addMetadata(md, f)
 		}
 	}
-	if s.web != nil && c.secure && !isGRPC(md["content-type"]) { // like etcd, serve only gRPC over plaintext HTTP/2
-		h.web, h.refusal, h.ctx = true, nil, ctx
+	if s.httpHandler != nil && c.secure && !isGRPC(md["content-type"]) { // like etcd, serve only gRPC over plaintext HTTP/2
+		h.isHTTP, h.rejection, h.ctx = true, nil, ctx
 		h.expectsContinue = slices.Contains(md["expect"], "100-continue")
 		return h
 	}
 	h.checkContentType(md["content-type"])
 	h.checkAuthority(md)
 	if m := pseudo[":method"]; m != http.MethodPost {
-		h.refuse(http.StatusMethodNotAllowed, codes.Internal, "Received a HEADERS frame with :method %q which should be POST", m)
+		h.reject(http.StatusMethodNotAllowed, codes.Internal, "Received a HEADERS frame with :method %q which should be POST", m)
 	}
 	if h.method = s.methods[pseudo[":path"]]; h.method == nil {
-		h.refuse(http.StatusOK, codes.Unimplemented, "%s", s.unknownPart(pseudo[":path"]))
+		h.reject(http.StatusOK, codes.Unimplemented, "%s", s.unknownMethodMessage(pseudo[":path"]))
 	}
 	h.ctx = metadata.NewIncomingContext(ctx, md)
-	if h.method != nil && h.method.atOnce != nil && h.refusal == nil && !h.malformed && h.compressor == nil {
-		h.answerer = h.method.atOnce(h.ctx)
+	if h.method != nil && h.method.inlineFactory != nil && h.rejection == nil && !h.malformed && h.compressor == nil {
+		h.inlineHandler = h.method.inlineFactory(h.ctx)
 	}
 	return h
 }
@@ -103,7 +103,7 @@ func newHead(c *conn, fields []hpack.HeaderField) *head {
 func wellFormed(fields []hpack.HeaderField) bool {
 	pseudo, regular := map[string]bool{}, false
 	for _, f := range fields {
-		if !isText(f.Value) {
+		if !isValidFieldValue(f.Value) {
 			return false
 		}
 		if f.IsPseudo() {
@@ -123,33 +123,35 @@ func wellFormed(fields []hpack.HeaderField) bool {
 				return false
 			}
 		}
-		if !isName(f.Name) {
+		if !isValidFieldName(f.Name) {
 			return false
 		}
 	}
 	return pseudo[":method"] && pseudo[":scheme"] && pseudo[":path"]
 }
 
-func isName(s string) bool { return httpguts.ValidHeaderFieldName(s) && strings.ToLower(s) == s }
+func isValidFieldName(s string) bool {
+	return httpguts.ValidHeaderFieldName(s) && strings.ToLower(s) == s
+}
 
 // isValidFieldValue reports whether a header value is free of NUL and line breaks.
-func isText(s string) bool { return !strings.ContainsAny(s, "\x00\r\n") }
+func isValidFieldValue(s string) bool { return !strings.ContainsAny(s, "\x00\r\n") }
 
 // areValidTrailers reports whether fields are allowed as the trailers of a request.
-func areTrailers(fields []hpack.HeaderField) bool {
-	return !slices.ContainsFunc(fields, func(f hpack.HeaderField) bool { return !isName(f.Name) || !isText(f.Value) })
+func areValidTrailers(fields []hpack.HeaderField) bool {
+	return !slices.ContainsFunc(fields, func(f hpack.HeaderField) bool { return !isValidFieldName(f.Name) || !isValidFieldValue(f.Value) })
 }
 
 // addMetadata adds a field to the metadata, unless gRPC reserves the field.
-func (h *head) add(md metadata.MD, f hpack.HeaderField) {
-	if isReserved(f.Name) && f.Name != "content-type" && f.Name != "user-agent" && f.Name != ":authority" {
+func (h *requestHeader) addMetadata(md metadata.MD, f hpack.HeaderField) {
+	if isReservedHeader(f.Name) && f.Name != "content-type" && f.Name != "user-agent" && f.Name != ":authority" {
 		return
 	}
 	v := f.Value
 	if strings.HasSuffix(f.Name, "-bin") {
 		b, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(v, "="))
 		if err != nil {
-			h.refuse(http.StatusBadRequest, codes.Internal, "malformed binary metadata %q in header %q: %v", v, f.Name, err)
+			h.reject(http.StatusBadRequest, codes.Internal, "malformed binary metadata %q in header %q: %v", v, f.Name, err)
 		}
 		v = string(b)
 	}
@@ -158,32 +160,32 @@ func (h *head) add(md metadata.MD, f hpack.HeaderField) {
 
 // contentSubtype returns the part of a content type after "application/grpc". ok is false if the content type
 // is not gRPC.
-func subtype(types []string) (rest string, ok bool) {
+func contentSubtype(types []string) (rest string, ok bool) {
 	rest, ok = strings.CutPrefix(strings.ToLower(strings.Join(types, ", ")), contentType)
 	return rest, ok && (rest == "" || rest[0] == '+' || rest[0] == ';')
 }
 
 func isGRPC(types []string) bool {
-	_, ok := subtype(types)
+	_, ok := contentSubtype(types)
 	return ok
 }
 
-func (h *head) checkContentType(types []string) {
+func (h *requestHeader) checkContentType(types []string) {
 	t := strings.Join(types, ", ")
-	if rest, ok := subtype(types); !ok {
-		h.refuse(http.StatusUnsupportedMediaType, codes.InvalidArgument, "invalid gRPC request content-type %q", t)
+	if rest, ok := contentSubtype(types); !ok {
+		h.reject(http.StatusUnsupportedMediaType, codes.InvalidArgument, "invalid gRPC request content-type %q", t)
 	} else if len(rest) > 1 {
 		h.contentType = contentType + "+" + rest[1:]
 	}
 }
 
 // checkAuthority rejects a request unless it has exactly one :authority. A host field can stand in for it.
-func (h *head) checkAuthority(md metadata.MD) {
+func (h *requestHeader) checkAuthority(md metadata.MD) {
 	switch a, host := md[":authority"], md["host"]; {
 	case len(a) > 1 || len(host) > 1:
-		h.refuse(http.StatusBadRequest, codes.Internal, "num values of :authority: %v, num values of host: %v, both must only have 1 value as per HTTP/2 spec", len(a), len(host))
+		h.reject(http.StatusBadRequest, codes.Internal, "num values of :authority: %v, num values of host: %v, both must only have 1 value as per HTTP/2 spec", len(a), len(host))
 	case len(a)+len(host) == 0:
-		h.refuse(http.StatusBadRequest, codes.Internal, "no host or :authority header present")
+		h.reject(http.StatusBadRequest, codes.Internal, "no host or :authority header present")
 	case len(a) == 0:
 		md[":authority"] = host
 	}
@@ -191,7 +193,7 @@ func (h *head) checkAuthority(md metadata.MD) {
 }
 
 // unknownMethodMessage returns gRPC's error message for a path that matches no registered method.
-func (s *Server) unknownPart(path string) string {
+func (s *Server) unknownMethodMessage(path string) string {
 	name, ok := strings.CutPrefix(path, "/")
 	slash := strings.LastIndexByte(name, '/')
 	if !ok || slash < 0 {
@@ -204,7 +206,7 @@ func (s *Server) unknownPart(path string) string {
 }
 
 // isReservedHeader reports whether a header name is reserved by HTTP/2 or gRPC.
-func isReserved(name string) bool {
+func isReservedHeader(name string) bool {
 	if name == "" || name[0] == ':' {
 		return true
 	}
@@ -237,7 +239,7 @@ func parseTimeout(s string) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	if most := uint64(1<<63-1) / uint64(unit); n > most { // 99,999,999 hours overflow a Duration
+	if limit := uint64(1<<63-1) / uint64(unit); n > limit { // 99,999,999 hours overflow a Duration
 		return 1<<63 - 1, nil
 	}
 	return time.Duration(n) * unit, nil

@@ -13,20 +13,20 @@ import (
 )
 
 // handleHeaderFragment adds a fragment of a header block, and handles the block after the last fragment.
-func (r *reader) fragment(id uint32, b []byte, last bool) error {
-	if r.packedBytes += frameHeaderBytes + len(b); r.packedBytes > maxHeaderBytes { // frame headers count too, so that empty CONTINUATION frames cannot go on forever
+func (r *reader) handleHeaderFragment(id uint32, b []byte, last bool) error {
+	if r.blockBytes += frameHeaderBytes + len(b); r.blockBytes > maxHeaderBytes { // frame headers count too, so that empty CONTINUATION frames cannot go on forever
 		return http2.ConnectionError(http2.ErrCodeEnhanceYourCalm)
 	}
-	if !last || len(r.packed) > 0 { // fed in fragments, the decoder would retain the block's memory
-		r.packed = append(r.packed, b...)
-		b = r.packed
+	if !last || len(r.block) > 0 { // fed in fragments, the decoder would retain the block's memory
+		r.block = append(r.block, b...)
+		b = r.block
 	}
 	if !last {
 		return nil
 	}
-	r.packed = nil
-	if h := r.packedHeads.find(b); h != nil && id > r.c.lastID && id%2 == 1 && !r.c.leaving {
-		return r.call(id, h)
+	r.block = nil
+	if h := r.blockCache.find(b); h != nil && id > r.c.lastID && id%2 == 1 && !r.c.closing {
+		return r.acceptStream(id, h)
 	}
 	if _, err := r.decoder.Write(b); err != nil {
 		return http2.ConnectionError(http2.ErrCodeCompression)
@@ -34,9 +34,9 @@ func (r *reader) fragment(id uint32, b []byte, last bool) error {
 	if err := r.decoder.Close(); err != nil {
 		return http2.ConnectionError(http2.ErrCodeCompression)
 	}
-	r.remembered = nil
-	err := r.headers(id)
-	r.packedHeads.add(b, r.remembered, r.timeout)
+	r.cachedHeader = nil
+	err := r.handleHeaders(id)
+	r.blockCache.add(b, r.cachedHeader, r.timeout)
 	clear(r.fields) // an idle connection must not retain the strings of old fields
 	if cap(r.fields) > maxReusedFields {
 		r.fields = nil
@@ -45,7 +45,7 @@ func (r *reader) fragment(id uint32, b []byte, last bool) error {
 }
 
 // onHeaderField is the HPACK decoder's callback for each field.
-func (r *reader) field(f hpack.HeaderField) {
+func (r *reader) onHeaderField(f hpack.HeaderField) {
 	r.fieldBytes += int(f.Size())
 	if f.Name == "grpc-timeout" {
 		r.timeout = f.Value
@@ -56,20 +56,20 @@ func (r *reader) field(f hpack.HeaderField) {
 
 // handleHeaders handles a decoded header block, which either opens a stream or holds the trailers of a
 // request.
-func (r *reader) headers(id uint32) error {
+func (r *reader) handleHeaders(id uint32) error {
 	c := r.c
 	if x := c.streams[id]; x != nil {
-		if x.inbox.ended {
+		if x.recvBuf.ended {
 			return http2.StreamError{StreamID: id, Code: http2.ErrCodeStreamClosed}
 		}
-		if !r.endsStream || r.fieldBytes > maxHeaderBytes || !areTrailers(r.fields) || x.head.length > x.received {
+		if !r.endsStream || r.fieldBytes > maxHeaderBytes || !areValidTrailers(r.fields) || x.reqHeader.contentLength > x.receivedBytes {
 			return http2.StreamError{StreamID: id, Code: http2.ErrCodeProtocol}
 		}
-		r.requestEnds(x)
+		r.handleEndStream(x)
 		return nil
 	}
 	switch {
-	case id <= c.lastID && r.endsStream && areTrailers(r.fields), id > c.lastID && c.leaving:
+	case id <= c.lastID && r.endsStream && areValidTrailers(r.fields), id > c.lastID && c.closing:
 		return nil // the client sent this before it learned that the stream or connection was closed
 	case id%2 == 0:
 		return http2.ConnectionError(http2.ErrCodeProtocol)
@@ -80,94 +80,94 @@ func (r *reader) headers(id uint32) error {
 		c.lastID = id
 		return http2.StreamError{StreamID: id, Code: http2.ErrCodeFrameSize}
 	}
-	return r.call(id, r.head())
+	return r.acceptStream(id, r.lookupHeader())
 }
 
-// acceptStream opens a stream for a new RPC, unless its header is malformed or there are too many streams.
-func (r *reader) call(id uint32, h *head) error {
+// handleStream opens a stream for a new RPC, unless its header is malformed or there are too many streams.
+func (r *reader) acceptStream(id uint32, h *requestHeader) error {
 	c := r.c
 	c.lastID = id
 	switch {
 	case h.malformed:
 		return http2.StreamError{StreamID: id, Code: http2.ErrCodeProtocol}
-	case uint32(len(c.streams)) >= c.s.o.MaxConcurrentStreams, c.unfinished >= maxUnfinished:
+	case uint32(len(c.streams)) >= c.s.opts.MaxConcurrentStreams, c.incompleteRequests >= maxIncompleteRequests:
 		return http2.StreamError{StreamID: id, Code: http2.ErrCodeRefusedStream}
 	}
-	return r.open(id, h)
+	return r.openStream(id, h)
 }
 
 // lookupHeader returns the requestHeader for r.fields. If the previous RPC to the same path had the same
 // fields, its header is reused without parsing.
-func (r *reader) head() *head {
+func (r *reader) lookupHeader() *requestHeader {
 	path := ""
 	if i := slices.IndexFunc(r.fields, func(f hpack.HeaderField) bool { return f.Name == ":path" }); i >= 0 {
 		path = r.fields[i].Value
 	}
-	if h := r.heads[path]; h != nil && slices.Equal(h.fields, r.fields) {
-		r.remembered = h
+	if h := r.headerCache[path]; h != nil && slices.Equal(h.fields, r.fields) {
+		r.cachedHeader = h
 		return h
 	}
-	h := newHead(r.c, r.fields)
+	h := parseRequestHeader(r.c, r.fields)
 	h.size = r.fieldBytes
-	r.remember(path, h)
+	r.cacheHeader(path, h)
 	return h
 }
 
 // cacheHeader caches a header for the next RPC, unless the header is large or names no known method. If the
 // cache is full, it is cleared first.
-func (r *reader) remember(path string, h *head) {
-	if h.method == nil || h.size > maxHeadBytes/2 {
+func (r *reader) cacheHeader(path string, h *requestHeader) {
+	if h.method == nil || h.size > maxCachedHeaderBytes/2 {
 		return
 	}
-	if old := r.heads[path]; old != nil {
-		r.headBytes -= old.size
-		clear(r.packedHeads)
+	if old := r.headerCache[path]; old != nil {
+		r.headerCacheBytes -= old.size
+		clear(r.blockCache)
 	}
-	if len(r.heads) == maxHeads || r.headBytes+h.size > maxHeadBytes {
-		clear(r.heads)
-		clear(r.packedHeads)
-		r.headBytes = 0
+	if len(r.headerCache) == maxCachedHeaders || r.headerCacheBytes+h.size > maxCachedHeaderBytes {
+		clear(r.headerCache)
+		clear(r.blockCache)
+		r.headerCacheBytes = 0
 	}
-	r.heads[path], r.remembered = h, h
-	r.headBytes += h.size
+	r.headerCache[path], r.cachedHeader = h, h
+	r.headerCacheBytes += h.size
 }
 
 // openStream creates the stream of an RPC. The RPC starts either now or when its request is complete.
-func (r *reader) open(id uint32, h *head) error {
+func (r *reader) openStream(id uint32, h *requestHeader) error {
 	c := r.c
-	x := spareStreams.Get().(*stream)
-	*x = stream{c: c, id: id, head: h, window: c.peer.window, fieldBytes: h.size}
-	x.inbox.raw, x.inbox.ended = h.web, r.endsStream
-	if h.web {
-		x.inbox.missing = int(min(max(h.length, 0), int64(c.s.o.MaxReceiveBytes)))
+	x := streamPool.Get().(*stream)
+	*x = stream{c: c, id: id, reqHeader: h, sendWindow: c.peer.window, fieldBytes: h.size}
+	x.recvBuf.isHTTPBody, x.recvBuf.ended = h.isHTTP, r.endsStream
+	if h.isHTTP {
+		x.recvBuf.missingBytes = int(min(max(h.contentLength, 0), int64(c.s.opts.MaxReceiveBytes)))
 		if r.timeout != "" { // the field has a meaning only in gRPC, so pass it on to the HTTP handler
 			h.fields = append(h.fields, hpack.HeaderField{Name: "grpc-timeout", Value: r.timeout})
 		}
 	}
 	if !r.endsStream {
-		x.inbox.window = streamWindow
-	} else if h.length > 0 {
+		x.recvBuf.window = streamWindow
+	} else if h.contentLength > 0 {
 		return http2.StreamError{StreamID: id, Code: http2.ErrCodeProtocol}
 	}
 	c.streams[id] = x
-	if h.refusal != nil {
-		r.refuse(x, h.refusal)
+	if h.rejection != nil {
+		r.reject(x, h.rejection)
 		return nil
 	}
 	if x.updateUsage(); c.requestBytes > maxRequestBytes {
 		return c.checkRequestBytes(x)
 	}
-	if r.timeout != "" && !h.web {
+	if r.timeout != "" && !h.isHTTP {
 		limit, err := parseTimeout(r.timeout)
 		if err != nil {
 			bad := *h
 			bad.httpStatus = http.StatusBadRequest
-			x.head = &bad
-			r.refuse(x, status.Newf(codes.Internal, "malformed grpc-timeout: %v", err))
+			x.reqHeader = &bad
+			r.reject(x, status.Newf(codes.Internal, "malformed grpc-timeout: %v", err))
 			return nil
 		}
 		if limit == 0 {
-			r.refuse(x, status.FromContextError(context.DeadlineExceeded))
+			r.reject(x, status.FromContextError(context.DeadlineExceeded))
 			return nil
 		}
 		x.deadline = time.Now().Add(limit)
@@ -176,15 +176,15 @@ func (r *reader) open(id uint32, h *head) error {
 		x.arrived, x.sent = make(chan struct{}, 1), make(chan struct{}, 1)
 	}
 	switch {
-	case r.endsStream || !x.isUnary() && !h.web:
-		x.makeContext()
+	case r.endsStream || !x.isUnary() && !h.isHTTP:
+		x.ensureContext()
 		r.toStart = x
 	default:
 		if h.expectsContinue {
-			*c.out = appendHeaders(c.outBuffer(), c.fields.webHeaders(http.StatusContinue, nil), c.peer.maxFrame, 0, id)
+			*c.writeBuf = appendHeaders(c.writeBuffer(), c.headerEncoder.httpHeaders(http.StatusContinue, nil), c.peer.maxFrame, 0, id)
 		}
-		x.unfinished = true
-		c.unfinished++
+		x.awaitingRequest = true
+		c.incompleteRequests++
 		if r.timeout != "" {
 			r.withDeadline = append(r.withDeadline, x)
 		}

@@ -11,33 +11,33 @@ import (
 
 // LimitListener returns a listener that accepts at most n connections at a time.
 func LimitListener(l net.Listener, n int) *LimitedListener {
-	return &LimitedListener{Listener: l, room: make(chan struct{}, n), conns: map[*limitedConn]struct{}{}}
+	return &LimitedListener{Listener: l, slots: make(chan struct{}, n), conns: map[*limitedConn]struct{}{}}
 }
 
 // LimitedListener limits and tracks its connections. The connections implement syscall.Conn, because the
 // server's reader uses the underlying socket.
 type LimitedListener struct {
 	net.Listener
-	room chan struct{} // semaphore with one slot per open connection
+	slots chan struct{} // semaphore with one slot per open connection
 
 	mu sync.Mutex
 	// conns holds the open connections. Once closed is set, new connections are closed immediately.
-	conns map[*limitedConn]struct{}
-	ended bool
+	conns  map[*limitedConn]struct{}
+	closed bool
 }
 
 // Accept implements net.Listener.
 func (l *LimitedListener) Accept() (net.Conn, error) {
-	l.room <- struct{}{}
+	l.slots <- struct{}{}
 	nc, err := l.Listener.Accept()
 	if err != nil {
-		<-l.room
+		<-l.slots
 		return nil, err
 	}
 	c := &limitedConn{Conn: nc, l: l}
 	l.mu.Lock()
 	l.conns[c] = struct{}{}
-	ended := l.ended
+	ended := l.closed
 	l.mu.Unlock()
 	if ended {
 		_ = c.Close() // nothing was sent
@@ -47,10 +47,10 @@ func (l *LimitedListener) Accept() (net.Conn, error) {
 }
 
 // CloseAll closes the listener and all its connections, including any that Accept has not returned yet.
-func (l *LimitedListener) End() {
+func (l *LimitedListener) CloseAll() {
 	_ = l.Close() // may already be closed
 	l.mu.Lock()
-	l.ended = true
+	l.closed = true
 	open := slices.Collect(maps.Keys(l.conns))
 	l.mu.Unlock()
 	for _, c := range open {
@@ -70,7 +70,7 @@ func (c *limitedConn) Close() error {
 	defer c.l.mu.Unlock()
 	if _, open := c.l.conns[c]; open {
 		delete(c.l.conns, c)
-		<-c.l.room
+		<-c.l.slots
 	}
 	return err
 }

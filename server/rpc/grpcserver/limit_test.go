@@ -14,7 +14,7 @@ func TestLimitListener(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := LimitListener(inner, 2)
-	defer l.End()
+	defer l.CloseAll()
 	accepted := make(chan net.Conn, 4)
 	go func() {
 		defer close(accepted)
@@ -43,7 +43,7 @@ func TestLimitListener(t *testing.T) {
 		_ = first.Close()
 	}
 	third := <-accepted
-	l.End()
+	l.CloseAll()
 	for i, c := range []net.Conn{second, third} {
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("connection %d after the end: %v", i+1, err)

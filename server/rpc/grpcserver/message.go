@@ -18,62 +18,62 @@ type message struct {
 }
 
 // messageOverheadBytes is the size of the message struct.
-const messageBytes = 32
+const messageOverheadBytes = 32
 
-func (m *message) bytes() int { return messageBytes + len(m.data) }
+func (m *message) sizeBytes() int { return messageOverheadBytes + len(m.data) }
 
 // recvBuffer reassembles the DATA frames of a stream into messages. conn.mu guards it.
-type inbox struct {
+type recvBuffer struct {
 	// isHTTPBody is set for the body of a plain HTTP request, where each frame becomes one message.
-	raw      bool
-	messages []message
-	ended    bool // the client has sent END_STREAM
+	isHTTPBody bool
+	messages   []message
+	ended      bool // the client has sent END_STREAM
 
-	prefix    [prefixBytes]byte
+	prefix    [messagePrefixBytes]byte
 	prefixLen int
 	// partial is the message being received. missingBytes is how much of that message, or of an HTTP body, is
 	// still to come.
-	partial message
-	missing int
-	// window is the remaining receive window. unreadBytes is the memory of the messages that the handler has
+	partial      message
+	missingBytes int
+	// window is the remaining receive window. pauseReadingBytes is the memory of the messages that the handler has
 	// not received yet. A unary request counts until its handler returns.
-	window, unread int
+	window, unreadBytes int
 }
 
 // sizeBytes returns the buffer's memory usage. It includes the part of the window above streamWindow, because
 // the client can fill that at any time.
-func (in *inbox) bytes() int {
-	return cap(in.partial.data) + in.unread + max(in.window-streamWindow, 0)
+func (in *recvBuffer) sizeBytes() int {
+	return cap(in.partial.data) + in.unreadBytes + max(in.window-streamWindow, 0)
 }
 
 // clear drops all messages once no handler needs them.
-func (in *inbox) clear() {
-	in.messages, in.partial, in.unread, in.window = nil, message{}, 0, 0
+func (in *recvBuffer) clear() {
+	in.messages, in.partial, in.unreadBytes, in.window = nil, message{}, 0, 0
 }
 
 // add splits received data into messages. If the data is invalid, add returns the status to send to the
 // client.
-func (in *inbox) add(b []byte, limit int) *status.Status {
-	if in.raw && len(b) > 0 {
+func (in *recvBuffer) add(b []byte, limit int) *status.Status {
+	if in.isHTTPBody && len(b) > 0 {
 		in.addMessage(message{data: bytes.Clone(b)})
-		in.missing = max(in.missing-len(b), 0)
+		in.missingBytes = max(in.missingBytes-len(b), 0)
 		return nil
 	}
 	for len(b) > 0 {
-		if in.prefixLen < prefixBytes {
+		if in.prefixLen < messagePrefixBytes {
 			n := copy(in.prefix[in.prefixLen:], b)
 			b = b[n:]
-			if in.prefixLen += n; in.prefixLen < prefixBytes {
+			if in.prefixLen += n; in.prefixLen < messagePrefixBytes {
 				return nil
 			}
 			if st := in.beginMessage(limit); st != nil {
 				return st
 			}
 		}
-		n := min(in.missing, len(b))
-		in.receivePart(b[:n])
+		n := min(in.missingBytes, len(b))
+		in.appendPartial(b[:n])
 		b = b[n:]
-		if in.missing > 0 {
+		if in.missingBytes > 0 {
 			return nil
 		}
 		in.addMessage(in.partial)
@@ -82,24 +82,24 @@ func (in *inbox) add(b []byte, limit int) *status.Status {
 	return nil
 }
 
-func (in *inbox) addMessage(m message) {
+func (in *recvBuffer) addMessage(m message) {
 	in.messages = append(in.messages, m)
-	in.unread += m.bytes()
+	in.unreadBytes += m.sizeBytes()
 }
 
 // appendPartial adds data to the partial message. The allocation is at most twice the data received,
 // regardless of the length that the prefix announces.
-func (in *inbox) receivePart(b []byte) {
+func (in *recvBuffer) appendPartial(b []byte) {
 	data := in.partial.data
 	if n := len(data) + len(b); n > cap(data) {
-		data = append(make([]byte, 0, min(len(data)+in.missing, max(n, 2*cap(data)))), data...)
+		data = append(make([]byte, 0, min(len(data)+in.missingBytes, max(n, 2*cap(data)))), data...)
 	}
 	in.partial.data = append(data, b...)
-	in.missing -= len(b)
+	in.missingBytes -= len(b)
 }
 
 // beginMessage validates the prefix of a message.
-func (in *inbox) beginMessage(limit int) *status.Status {
+func (in *recvBuffer) beginMessage(limit int) *status.Status {
 	n := binary.BigEndian.Uint32(in.prefix[1:])
 	switch {
 	case in.prefix[0] > 1:
@@ -107,12 +107,12 @@ func (in *inbox) beginMessage(limit int) *status.Status {
 	case int64(n) > int64(limit):
 		return status.Newf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", n, limit)
 	}
-	in.missing, in.partial.compressed = int(n), in.prefix[0] == 1
+	in.missingBytes, in.partial.compressed = int(n), in.prefix[0] == 1
 	return nil
 }
 
 // endError returns the error that follows the last message: io.EOF, unless that message is truncated.
-func (in *inbox) endError() error {
+func (in *recvBuffer) endError() error {
 	if in.prefixLen > 0 {
 		return status.Error(codes.Internal, io.ErrUnexpectedEOF.Error())
 	}
@@ -122,9 +122,9 @@ func (in *inbox) endError() error {
 // windowIncrement returns how much to extend the receive window so that the client can send the rest of the
 // current message plus streamWindow bytes. It returns 0 while too much data is unread, or if the increment is
 // too small to be worth a WINDOW_UPDATE frame.
-func (in *inbox) wantedWindow() int {
-	n := in.missing + streamWindow - in.unread - in.window
-	if in.ended || in.unread >= streamWindow || n < streamWindow/2 && in.window >= in.missing {
+func (in *recvBuffer) windowIncrement() int {
+	n := in.missingBytes + streamWindow - in.unreadBytes - in.window
+	if in.ended || in.unreadBytes >= streamWindow || n < streamWindow/2 && in.window >= in.missingBytes {
 		return 0
 	}
 	return max(n, 0)
@@ -138,21 +138,21 @@ func (x *stream) decode(from message, m any) error {
 			return err
 		}
 	}
-	if err := x.c.s.o.Codec.Unmarshal(mem.BufferSlice{mem.SliceBuffer(data)}, m); err != nil {
+	if err := x.c.s.opts.Codec.Unmarshal(mem.BufferSlice{mem.SliceBuffer(data)}, m); err != nil {
 		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
 	}
 	return nil
 }
 
 func (x *stream) decompress(data []byte) ([]byte, error) {
-	if x.head.compressor == nil {
+	if x.reqHeader.compressor == nil {
 		return nil, status.Error(codes.Internal, "grpc: compressed flag set with identity or empty encoding")
 	}
-	r, err := x.head.compressor.Decompress(bytes.NewReader(data))
+	r, err := x.reqHeader.compressor.Decompress(bytes.NewReader(data))
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "grpc: failed to decompress the message: %v", err)
 	}
-	limit := x.c.s.o.MaxReceiveBytes
+	limit := x.c.s.opts.MaxReceiveBytes
 	out, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "grpc: failed to read decompressed data: %v", err)
@@ -165,11 +165,11 @@ func (x *stream) decompress(data []byte) ([]byte, error) {
 
 // encode marshals a message, and compresses it if the client uses compression.
 func (x *stream) encode(m any) (mem.BufferSlice, error) {
-	data, err := x.c.s.o.Codec.Marshal(m)
+	data, err := x.c.s.opts.Codec.Marshal(m)
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "grpc: error while marshaling: %v", err)
 	}
-	if x.head.compressor == nil {
+	if x.reqHeader.compressor == nil {
 		return data, nil
 	}
 	var b bytes.Buffer
@@ -182,24 +182,24 @@ func (x *stream) encode(m any) (mem.BufferSlice, error) {
 		data.Free()
 		return mem.BufferSlice{mem.SliceBuffer(compressed)}, nil
 	}
-	return mem.BufferSlice{mem.NewBuffer(&compressed, original(data))}, nil
+	return mem.BufferSlice{mem.NewBuffer(&compressed, uncompressedMessage(data))}, nil
 }
 
 // uncompressedMessage acts as the mem.BufferPool of a compressed message. It frees the uncompressed buffers
 // only once the compressed data has been sent, because their memory reservation must last that long.
-type original mem.BufferSlice
+type uncompressedMessage mem.BufferSlice
 
 // Get implements mem.BufferPool. It is never called.
-func (original) Get(n int) *[]byte {
+func (uncompressedMessage) Get(n int) *[]byte {
 	b := make([]byte, n)
 	return &b
 }
 
 // Put implements mem.BufferPool.
-func (o original) Put(*[]byte) { mem.BufferSlice(o).Free() }
+func (o uncompressedMessage) Put(*[]byte) { mem.BufferSlice(o).Free() }
 
-func compress(to io.Writer, x *stream, data mem.BufferSlice) error {
-	w, err := x.head.compressor.Compress(to)
+func compress(dst io.Writer, x *stream, data mem.BufferSlice) error {
+	w, err := x.reqHeader.compressor.Compress(dst)
 	if err != nil {
 		return fmt.Errorf("create compressor: %w", err)
 	}

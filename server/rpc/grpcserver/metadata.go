@@ -29,8 +29,8 @@ func (x *stream) SendHeader(md metadata.MD) error {
 	x.c.mu.Lock()
 	defer x.c.mu.Unlock()
 	if !x.closed {
-		x.begin()
-		x.c.writeSoon()
+		x.sendHeaders()
+		x.c.scheduleWrite()
 	}
 	return nil
 }
@@ -44,19 +44,19 @@ func (x *stream) SetTrailer(md metadata.MD) {
 
 // transportStream implements grpc.ServerTransportStream for a stream. grpc.SetHeader and similar functions
 // look it up in the RPC's context.
-type fields stream
+type transportStream stream
 
 // streamFromContext returns the stream of the RPC in ctx, or nil if another server implementation serves the
 // RPC.
-func streamOf(ctx context.Context) *stream {
-	f, _ := grpc.ServerTransportStreamFromContext(ctx).(*fields)
+func streamFromContext(ctx context.Context) *stream {
+	f, _ := grpc.ServerTransportStreamFromContext(ctx).(*transportStream)
 	return (*stream)(f)
 }
 
-func (f *fields) Method() string                  { return f.head.method.name }
-func (f *fields) SetHeader(md metadata.MD) error  { return (*stream)(f).SetHeader(md) }
-func (f *fields) SendHeader(md metadata.MD) error { return (*stream)(f).SendHeader(md) }
-func (f *fields) SetTrailer(md metadata.MD) error {
+func (f *transportStream) Method() string                  { return f.reqHeader.method.name }
+func (f *transportStream) SetHeader(md metadata.MD) error  { return (*stream)(f).SetHeader(md) }
+func (f *transportStream) SendHeader(md metadata.MD) error { return (*stream)(f).SendHeader(md) }
+func (f *transportStream) SetTrailer(md metadata.MD) error {
 	(*stream)(f).SetTrailer(md)
 	return nil
 }

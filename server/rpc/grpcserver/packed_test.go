@@ -8,7 +8,7 @@ import (
 )
 
 // After the HPACK table changes, the same bytes mean other fields, so cached headers must not be used.
-func TestPackedHeadsFollowTheTable(t *testing.T) {
+func TestHeaderBlockCacheInvalidation(t *testing.T) {
 	w := dialRaw(t, start(t, "transport").addr)
 	id, numbers := uint32(1), ""
 	for i, c := range []struct{ method, want string }{
@@ -16,11 +16,11 @@ func TestPackedHeadsFollowTheTable(t *testing.T) {
 	} {
 		w.encoder = hpack.NewEncoder(&w.block) // with an empty table, so it adds all fields to the server's table again
 		for again := range 3 {
-			packed := string(w.fields(":path", "/etcdserverpb.KV/"+c.method))
-			if allIndexed([]byte(packed)) != (again > 0) {
-				t.Fatalf("%s, %d: the fields came as %x", c.method, again, packed)
+			block := string(w.fields(":path", "/etcdserverpb.KV/"+c.method))
+			if allIndexed([]byte(block)) != (again > 0) {
+				t.Fatalf("%s, %d: the fields came as %x", c.method, again, block)
 			}
-			w.must(w.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: []byte(packed), EndHeaders: true}))
+			w.must(w.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: []byte(block), EndHeaders: true}))
 			w.must(w.WriteData(id, true, emptyMessage))
 			if got := w.readReply(); got != c.want {
 				t.Errorf("%s, %d: got %s, want %s", c.method, again, got, c.want)
@@ -28,21 +28,21 @@ func TestPackedHeadsFollowTheTable(t *testing.T) {
 			if id += 2; again == 0 {
 				continue
 			}
-			if i > 0 && packed != numbers {
-				t.Errorf("%s: the numbers %x are new", c.method, packed)
+			if i > 0 && block != numbers {
+				t.Errorf("%s: the numbers %x are new", c.method, block)
 			}
-			numbers = packed
+			numbers = block
 		}
 	}
 }
 
 func TestAllIndexed(t *testing.T) {
-	for packed, want := range map[string]bool{
+	for block, want := range map[string]bool{
 		"": true, "\x82\xbe": true, "\xff\x80\x01\x82": true,
 		"\x82\x40": false, "\x82\x00\x01a": false, "\x20": false, "\xff\x80\x01\x10": false,
 	} {
-		if got := allIndexed([]byte(packed)); got != want {
-			t.Errorf("%x: got %v", packed, got)
+		if got := allIndexed([]byte(block)); got != want {
+			t.Errorf("%x: got %v", block, got)
 		}
 	}
 }

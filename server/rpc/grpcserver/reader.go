@@ -24,8 +24,8 @@ const (
 	maxHeaderBytes = 1 << 20
 	// maxCachedHeaders limits the number of parsed headers that a connection caches, and maxCachedHeaderBytes
 	// limits their total size.
-	maxHeads     = 64
-	maxHeadBytes = 16 << 10
+	maxCachedHeaders     = 64
+	maxCachedHeaderBytes = 16 << 10
 	// maxReusedFields is the largest capacity at which reader.fields is reused.
 	maxReusedFields = 64
 )
@@ -34,27 +34,27 @@ const (
 type reader struct {
 	c        *conn
 	buffered *bufio.Reader
-	frames   *http2.Framer
+	framer   *http2.Framer
 	decoder  *hpack.Decoder
 
 	// fields, fieldBytes and timeout describe the decoded header of the current request. timeout is separate
 	// because it differs between RPCs. block collects a header block that spans several frames, and
 	// blockBytes is its size including frame headers.
-	fields      []hpack.HeaderField
-	timeout     string
-	fieldBytes  int
-	packed      []byte
-	packedBytes int
-	endsStream  bool // the current header block has END_STREAM set
+	fields     []hpack.HeaderField
+	timeout    string
+	fieldBytes int
+	block      []byte
+	blockBytes int
+	endsStream bool // the current header block has END_STREAM set
 
 	// headerCache holds the header of the last RPC to each path, and headerCacheBytes is their total size.
-	heads     map[string]*head
-	headBytes int
+	headerCache      map[string]*requestHeader
+	headerCacheBytes int
 	// cachedHeader is the entry of headerCache for the current fields, or nil if there is none.
-	remembered  *head
-	packedHeads packedHeads
+	cachedHeader *requestHeader
+	blockCache   headerBlockCache
 	// uncreditedBytes is the data received since the last WINDOW_UPDATE for the connection.
-	uncredited int
+	uncreditedBytes int
 	// withDeadline holds new RPCs that have a deadline and an incomplete request, until watchDeadlines
 	// processes them.
 	withDeadline []*stream
@@ -62,25 +62,25 @@ type reader struct {
 	// handleFrame records work in these fields, which process does after releasing conn.mu: start an RPC,
 	// abort an RPC that was reset, or serve inlineMessage on this goroutine. inlineMessage is valid until the
 	// next frame is read.
-	toStart, toAbort, toAnswer *stream
-	inlineMessage              []byte
+	toStart, toAbort, toServeInline *stream
+	inlineMessage                   []byte
 	// response is the reusable buffer for inline responses.
 	response []byte
 }
 
 func newReader(c *conn) *reader {
-	r := &reader{c: c, buffered: bufio.NewReaderSize(c, readBufferBytes), heads: map[string]*head{}, packedHeads: packedHeads{}}
-	r.frames = http2.NewFramer(nil, r.buffered)
-	r.frames.SetReuseFrames()
-	r.frames.SetMaxReadFrameSize(initialMaxFrame)
-	r.decoder = hpack.NewDecoder(initialTableSize, r.field)
+	r := &reader{c: c, buffered: bufio.NewReaderSize(c, readBufferBytes), headerCache: map[string]*requestHeader{}, blockCache: headerBlockCache{}}
+	r.framer = http2.NewFramer(nil, r.buffered)
+	r.framer.SetReuseFrames()
+	r.framer.SetMaxReadFrameSize(initialMaxFrame)
+	r.decoder = hpack.NewDecoder(initialTableSize, r.onHeaderField)
 	return r
 }
 
 // exchangePreface reads the client's connection preface and queues the server's initial frames.
-func (r *reader) greet() error {
+func (r *reader) exchangePreface() error {
 	c := r.c
-	_ = c.nc.SetReadDeadline(time.Now().Add(greetingTime)) // fails only if the connection is closed
+	_ = c.nc.SetReadDeadline(time.Now().Add(prefaceTimeout)) // fails only if the connection is closed
 	preface := make([]byte, len(http2.ClientPreface))
 	if _, err := io.ReadFull(r.buffered, preface); err != nil {
 		return fmt.Errorf("read HTTP/2 connection preface: %w", err)
@@ -93,25 +93,25 @@ func (r *reader) greet() error {
 		{ID: http2.SettingInitialWindowSize, Val: streamWindow},
 		{ID: http2.SettingMaxHeaderListSize, Val: maxHeaderBytes},
 	}
-	if most := c.s.o.MaxConcurrentStreams; most != math.MaxUint32 {
-		settings = append(settings, http2.Setting{ID: http2.SettingMaxConcurrentStreams, Val: most})
+	if limit := c.s.opts.MaxConcurrentStreams; limit != math.MaxUint32 {
+		settings = append(settings, http2.Setting{ID: http2.SettingMaxConcurrentStreams, Val: limit})
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.greeted = true
-	c.frame(func(fr *http2.Framer) error { return fr.WriteSettings(settings...) })
+	c.prefaceDone = true
+	c.queueFrame(func(fr *http2.Framer) error { return fr.WriteSettings(settings...) })
 	c.sendWindowUpdate(0, connWindow-initialWindow)
-	c.writeSoon()
+	c.scheduleWrite()
 	return nil
 }
 
 func (r *reader) run() {
 	for {
-		f, err := r.frames.ReadFrame()
+		f, err := r.framer.ReadFrame()
 		if err == nil {
 			err = r.process(f)
 		}
-		if err != nil && !r.afterError(err) {
+		if err != nil && !r.handleError(err) {
 			return
 		}
 	}
@@ -119,13 +119,13 @@ func (r *reader) run() {
 
 // handleError resets the affected stream after a stream error. After any other error, it shuts the connection
 // down and returns false.
-func (r *reader) afterError(err error) bool {
-	var mistake http2.StreamError
-	if !errors.As(err, &mistake) {
-		r.hangUp(err)
+func (r *reader) handleError(err error) bool {
+	var streamErr http2.StreamError
+	if !errors.As(err, &streamErr) {
+		r.sendGoAwayForError(err)
 		return false
 	}
-	r.resetStream(mistake.StreamID, mistake.Code)
+	r.resetStream(streamErr.StreamID, streamErr.Code)
 	return true
 }
 
@@ -133,34 +133,34 @@ func (r *reader) afterError(err error) bool {
 func (r *reader) process(f http2.Frame) error {
 	c := r.c
 	c.mu.Lock()
-	if c.queued() > unreadBytes {
+	if c.bufferedBytes() > pauseReadingBytes {
 		c.awaitWriter()
 	}
 	err := net.ErrClosed // close has already aborted all RPCs, so a new one would never be aborted
 	if !c.closed {
-		err = r.handle(f)
+		err = r.handleFrame(f)
 	}
 	r.admitNewCall()
 	if !r.hasNextFrame() {
 		r.watchDeadlines()
-		c.writeBeforeReading()
+		c.flushBeforeRead()
 	}
 	c.mu.Unlock()
 	if x := r.toAbort; x != nil {
 		r.toAbort = nil
 		x.abort()
 	}
-	if x := r.toAnswer; x != nil {
-		r.toAnswer = nil
+	if x := r.toServeInline; x != nil {
+		r.toServeInline = nil
 		if x.isUnary() {
-			r.answerInlineCall(x)
+			r.serveInlineCall(x)
 		} else {
-			r.answerInlineMessage(x)
+			r.serveInlineMessage(x)
 		}
 	}
 	if x := r.toStart; x != nil {
 		r.toStart = nil
-		c.s.workers.do(x)
+		c.s.workers.submit(x)
 	}
 	return err
 }
@@ -168,10 +168,10 @@ func (r *reader) process(f http2.Frame) error {
 // awaitWriter blocks until the write buffer is below pauseReadingBytes. If that takes longer than
 // SendTimeout, the client is dead or never reads, and the connection is closed. The caller holds mu.
 func (c *conn) awaitWriter() {
-	defer time.AfterFunc(c.s.o.UntakenTime, c.close).Stop()
-	for c.queued() > unreadBytes && !c.closed {
-		c.writeSoon()
-		c.outTaken.Wait()
+	defer time.AfterFunc(c.s.opts.SendTimeout, c.close).Stop()
+	for c.bufferedBytes() > pauseReadingBytes && !c.closed {
+		c.scheduleWrite()
+		c.writeBufTaken.Wait()
 	}
 }
 
@@ -186,7 +186,7 @@ func (r *reader) admitNewCall() {
 // buffered frames are processed, because most requests are complete by then.
 func (r *reader) watchDeadlines() {
 	for i, x := range r.withDeadline {
-		if x.unfinished {
+		if x.awaitingRequest {
 			x.watchDeadline()
 		}
 		r.withDeadline[i] = nil
@@ -195,22 +195,22 @@ func (r *reader) watchDeadlines() {
 }
 
 // serveInlineMessage responds to a stream message in place of the handler (see SetInlineMessageHandler).
-func (r *reader) answerInlineMessage(x *stream) {
-	response, ok := x.inlineHandler(r.inlineMessage, r.response[:0])
+func (r *reader) serveInlineMessage(x *stream) {
+	response, ok := x.inlineMessageHandler(r.inlineMessage, r.response[:0])
 	c := r.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case x.closed:
 	case !ok:
-		x.inbox.addMessage(message{data: bytes.Clone(r.inlineMessage)})
+		x.recvBuf.addMessage(message{data: bytes.Clone(r.inlineMessage)})
 		x.updateUsage()
 		wake(x.arrived)
 	default:
 		r.response = response
 		x.queueCopy(response)
 		if !r.hasNextFrame() {
-			c.writeBeforeReading()
+			c.flushBeforeRead()
 		}
 	}
 }
@@ -227,49 +227,49 @@ func (r *reader) hasNextFrame() bool {
 
 // sendGoAwayForError reports a protocol violation in a GOAWAY frame and gives the client time to close the
 // connection. Any other error means that the connection is broken, and nothing is sent.
-func (r *reader) hangUp(err error) {
-	var rule http2.ConnectionError
-	var calm tooManyPings
-	code, why := http2.ErrCodeProtocol, ""
+func (r *reader) sendGoAwayForError(err error) {
+	var connErr http2.ConnectionError
+	var pingErr tooManyPingsError
+	code, debugData := http2.ErrCodeProtocol, ""
 	switch {
-	case errors.As(err, &calm):
-		code, why = http2.ErrCodeEnhanceYourCalm, calm.Error()
-	case errors.As(err, &rule):
-		code = http2.ErrCode(rule)
+	case errors.As(err, &pingErr):
+		code, debugData = http2.ErrCodeEnhanceYourCalm, pingErr.Error()
+	case errors.As(err, &connErr):
+		code = http2.ErrCode(connErr)
 	case errors.Is(err, http2.ErrFrameTooLarge):
 		code = http2.ErrCodeFrameSize
 	default:
 		return
 	}
 	c := r.c
-	_ = c.nc.SetDeadline(time.Now().Add(lingerTime)) // fails only if the connection is closed
+	_ = c.nc.SetDeadline(time.Now().Add(lingerTimeout)) // fails only if the connection is closed
 	c.mu.Lock()
-	c.frame(func(fr *http2.Framer) error { return fr.WriteGoAway(c.lastID, code, []byte(why)) })
-	c.writeSoon()
+	c.queueFrame(func(fr *http2.Framer) error { return fr.WriteGoAway(c.lastID, code, []byte(debugData)) })
+	c.scheduleWrite()
 	c.mu.Unlock()
 	_, _ = io.Copy(io.Discard, c.nc) // see lingerTimeout
 }
 
 // handleFrame dispatches a frame by its type. The caller holds conn.mu.
-func (r *reader) handle(f http2.Frame) error {
+func (r *reader) handleFrame(f http2.Frame) error {
 	c := r.c
 	switch f := f.(type) {
 	case *http2.DataFrame:
-		return r.data(f)
+		return r.handleData(f)
 	case *http2.HeadersFrame:
 		if f.HasPriority() && f.Priority.StreamDep == f.StreamID {
 			return http2.ConnectionError(http2.ErrCodeProtocol)
 		}
-		r.fields, r.timeout, r.fieldBytes, r.packedBytes, r.endsStream = r.fields[:0], "", 0, 0, f.StreamEnded()
-		return r.fragment(f.StreamID, f.HeaderBlockFragment(), f.HeadersEnded())
+		r.fields, r.timeout, r.fieldBytes, r.blockBytes, r.endsStream = r.fields[:0], "", 0, 0, f.StreamEnded()
+		return r.handleHeaderFragment(f.StreamID, f.HeaderBlockFragment(), f.HeadersEnded())
 	case *http2.ContinuationFrame:
-		return r.fragment(f.StreamID, f.HeaderBlockFragment(), f.HeadersEnded())
+		return r.handleHeaderFragment(f.StreamID, f.HeaderBlockFragment(), f.HeadersEnded())
 	case *http2.SettingsFrame:
-		return r.settings(f)
+		return r.handleSettings(f)
 	case *http2.WindowUpdateFrame:
-		return r.windowUpdate(f)
+		return r.handleWindowUpdate(f)
 	case *http2.PingFrame:
-		return r.ping(f)
+		return r.handlePing(f)
 	case *http2.RSTStreamFrame:
 		if c.isIdle(f.StreamID) {
 			return http2.ConnectionError(http2.ErrCodeProtocol)
@@ -287,7 +287,7 @@ func (r *reader) handle(f http2.Frame) error {
 
 // isIdle reports whether a stream is in HTTP/2's idle state, that is, the client has not opened it yet. A
 // closing connection no longer tracks this and returns false.
-func (c *conn) isIdle(id uint32) bool { return id > c.lastID && !c.leaving }
+func (c *conn) isIdle(id uint32) bool { return id > c.lastID && !c.closing }
 
 // drop discards an RPC that the client has reset, or whose stream the server is about to reset.
 func (r *reader) drop(x *stream) {
@@ -295,7 +295,7 @@ func (r *reader) drop(x *stream) {
 		return
 	}
 	x.drop()
-	r.c.forget(x)
+	r.c.deleteStream(x)
 	r.c.admitWaiting() // the RPC may have had an unread response
 	r.toAbort = x
 }
@@ -306,54 +306,54 @@ func (r *reader) resetStream(id uint32, code http2.ErrCode) {
 	c.mu.Lock()
 	x := c.streams[id]
 	r.drop(x)
-	c.reset(id, code)
-	c.writeSoon()
+	c.queueReset(id, code)
+	c.scheduleWrite()
 	c.mu.Unlock()
 	if r.toAbort = nil; x != nil {
 		x.abort()
 	}
 }
 
-func (r *reader) data(f *http2.DataFrame) error {
+func (r *reader) handleData(f *http2.DataFrame) error {
 	c, n := r.c, int(f.Length)
-	if r.uncredited += n; r.uncredited >= connWindow/2 {
-		c.sendWindowUpdate(0, r.uncredited)
-		r.uncredited = 0
+	if r.uncreditedBytes += n; r.uncreditedBytes >= connWindow/2 {
+		c.sendWindowUpdate(0, r.uncreditedBytes)
+		r.uncreditedBytes = 0
 	}
 	x := c.streams[f.StreamID]
 	switch {
 	case x == nil && c.isIdle(f.StreamID):
 		return http2.ConnectionError(http2.ErrCodeProtocol)
-	case x == nil && (f.StreamID > c.lastID || c.dismissed):
+	case x == nil && (f.StreamID > c.lastID || c.reconnectForced):
 		return nil // the connection is closing and has ignored this stream
-	case x == nil || x.inbox.ended:
+	case x == nil || x.recvBuf.ended:
 		return http2.StreamError{StreamID: f.StreamID, Code: http2.ErrCodeStreamClosed}
-	case x.final != nil: // the response is already being sent
-		x.inbox.ended = f.StreamEnded()
+	case x.finalStatus != nil: // the response is already being sent
+		x.recvBuf.ended = f.StreamEnded()
 		return nil
 	}
-	if x.inbox.window -= n; x.inbox.window < 0 {
+	if x.recvBuf.window -= n; x.recvBuf.window < 0 {
 		return http2.StreamError{StreamID: f.StreamID, Code: http2.ErrCodeFlowControl}
 	}
-	x.received += int64(len(f.Data()))
-	if want := x.head.length; want >= 0 && (x.received > want || f.StreamEnded() && x.received < want) {
+	x.receivedBytes += int64(len(f.Data()))
+	if want := x.reqHeader.contentLength; want >= 0 && (x.receivedBytes > want || f.StreamEnded() && x.receivedBytes < want) {
 		return http2.StreamError{StreamID: f.StreamID, Code: http2.ErrCodeProtocol}
 	}
 	if message, ok := x.inlineMessage(f); ok {
 		x.updateUsage()
 		c.extendWindow(x)
-		r.toAnswer, r.inlineMessage = x, message
+		r.toServeInline, r.inlineMessage = x, message
 		return nil
 	}
 	if r.beginInlineCall(x, f) {
 		return nil
 	}
-	st := x.inbox.add(f.Data(), c.s.o.MaxReceiveBytes)
-	if st == nil && x.isUnary() && len(x.inbox.messages) > 0 && (len(x.inbox.messages) > 1 || x.inbox.prefixLen > 0) {
-		st = errManyRequests
+	st := x.recvBuf.add(f.Data(), c.s.opts.MaxReceiveBytes)
+	if st == nil && x.isUnary() && len(x.recvBuf.messages) > 0 && (len(x.recvBuf.messages) > 1 || x.recvBuf.prefixLen > 0) {
+		st = statusMultipleRequests
 	}
 	if st != nil {
-		r.refuse(x, st)
+		r.reject(x, st)
 		return nil
 	}
 	x.updateUsage()
@@ -361,10 +361,10 @@ func (r *reader) data(f *http2.DataFrame) error {
 		return err
 	}
 	if f.StreamEnded() {
-		r.requestEnds(x)
-	} else if c.extendWindow(x); x.unfinished && !x.needsCompleteRequest() {
-		x.finishRequest()
-		x.makeContext()
+		r.handleEndStream(x)
+	} else if c.extendWindow(x); x.awaitingRequest && !x.needsCompleteRequest() {
+		x.stopAwaitingRequest()
+		x.ensureContext()
 		r.toStart = x
 	}
 	wake(x.arrived)
@@ -375,41 +375,41 @@ func (r *reader) data(f *http2.DataFrame) error {
 // SetInlineMessageHandler). While earlier responses are unsent, messages go to the handler instead, because
 // only SendMsg can block on a slow client.
 func (x *stream) inlineMessage(f *http2.DataFrame) ([]byte, bool) {
-	if x.inlineHandler == nil || !x.receiving || x.unsentLen > 0 || f.StreamEnded() {
+	if x.inlineMessageHandler == nil || !x.receiving || x.unsentBytes > 0 || f.StreamEnded() {
 		return nil, false
 	}
-	return x.inbox.singleMessage(f, x.c.s.o.MaxReceiveBytes)
+	return x.recvBuf.singleMessage(f, x.c.s.opts.MaxReceiveBytes)
 }
 
 // handleEndStream marks a request as complete, and starts the RPC if it was waiting for that.
-func (r *reader) requestEnds(x *stream) {
-	x.inbox.ended, x.inbox.window = true, 0
+func (r *reader) handleEndStream(x *stream) {
+	x.recvBuf.ended, x.recvBuf.window = true, 0
 	wake(x.arrived)
-	if x.unfinished {
-		x.finishRequest()
-		x.makeContext()
+	if x.awaitingRequest {
+		x.stopAwaitingRequest()
+		x.ensureContext()
 		r.toStart = x
 	}
 	if x.isUnary() {
-		x.request, x.inbox.messages = x.inbox.messages, nil
+		x.request, x.recvBuf.messages = x.recvBuf.messages, nil
 		x.markComplete()
 	}
 }
 
-func (r *reader) refuse(x *stream, st *status.Status) {
-	r.c.refuse(x, st)
+func (r *reader) reject(x *stream, st *status.Status) {
+	r.c.reject(x, st)
 	r.toAbort = x
 }
 
 // sendWindowUpdate lets the client send n more bytes on a stream, or on the connection if id is 0.
 func (c *conn) sendWindowUpdate(id uint32, n int) {
 	if !c.closed {
-		b := appendFrame(c.outBuffer(), 4, http2.FrameWindowUpdate, 0, id)
-		*c.out = binary.BigEndian.AppendUint32(b, uint32(n))
+		b := appendFrameHeader(c.writeBuffer(), 4, http2.FrameWindowUpdate, 0, id)
+		*c.writeBuf = binary.BigEndian.AppendUint32(b, uint32(n))
 	}
 }
 
-func (r *reader) settings(f *http2.SettingsFrame) error {
+func (r *reader) handleSettings(f *http2.SettingsFrame) error {
 	if f.IsAck() {
 		return nil
 	}
@@ -421,29 +421,29 @@ func (r *reader) settings(f *http2.SettingsFrame) error {
 		switch s.ID {
 		case http2.SettingInitialWindowSize:
 			for _, x := range c.streams {
-				if x.window += int64(s.Val) - c.peer.window; x.window > maxWindow {
+				if x.sendWindow += int64(s.Val) - c.peer.window; x.sendWindow > maxWindow {
 					return http2.ConnectionError(http2.ErrCodeFlowControl)
 				}
 			}
 			c.peer.window = int64(s.Val)
 		case http2.SettingMaxFrameSize:
-			c.peer.maxFrame = int(min(s.Val, outBytes))
+			c.peer.maxFrame = int(min(s.Val, maxWriteBufferBytes))
 		case http2.SettingHeaderTableSize:
-			c.fields.resize(s.Val)
+			c.headerEncoder.resize(s.Val)
 		case http2.SettingMaxHeaderListSize:
-			c.fields.limit = int(s.Val)
+			c.headerEncoder.limit = int(s.Val)
 		}
 		return nil
 	})
-	c.frame(func(fr *http2.Framer) error { return fr.WriteSettingsAck() })
+	c.queueFrame(func(fr *http2.Framer) error { return fr.WriteSettingsAck() })
 	c.sendParked()
 	return err
 }
 
-func (r *reader) windowUpdate(f *http2.WindowUpdateFrame) error {
+func (r *reader) handleWindowUpdate(f *http2.WindowUpdateFrame) error {
 	c := r.c
 	if f.StreamID == 0 {
-		if c.window += int64(f.Increment); c.window > maxWindow {
+		if c.sendWindow += int64(f.Increment); c.sendWindow > maxWindow {
 			return http2.ConnectionError(http2.ErrCodeFlowControl)
 		}
 		c.sendParked()
@@ -456,7 +456,7 @@ func (r *reader) windowUpdate(f *http2.WindowUpdateFrame) error {
 		}
 		return nil
 	}
-	if x.window += int64(f.Increment); x.window > maxWindow {
+	if x.sendWindow += int64(f.Increment); x.sendWindow > maxWindow {
 		return http2.StreamError{StreamID: f.StreamID, Code: http2.ErrCodeFlowControl}
 	}
 	c.sendParked()

@@ -21,7 +21,7 @@ import (
 
 // maxAcceptBackoff is the longest delay after a failed Accept. A later attempt may succeed, for example once
 // file descriptors are available again.
-const maxAcceptPause = time.Second
+const maxAcceptBackoff = time.Second
 
 // Options configures a Server. All fields except SendTimeout are required.
 type Options struct {
@@ -40,18 +40,18 @@ type Options struct {
 	Keepalive   keepalive.ServerParameters
 	// InlineHandlers maps the full names of unary methods to the factories of their inline handlers. Only
 	// requests of at most MaxInlineBytes are served inline.
-	AtOnce      map[string]AtOnce
-	AtOnceBytes int
+	InlineHandlers map[string]InlineHandlerFactory
+	MaxInlineBytes int
 	// MaxUnreservedBytes limits the total size, across all connections, of unread responses that have no
 	// memory reservation. Above it, connections with many such responses start no new RPCs.
-	UnreadBytes int64
+	MaxUnreservedBytes int64
 	// SendTimeout is how long a client may stop reading the response to a unary RPC or an HTTP request before
 	// the stream is reset, which frees the response's memory for others. The default is one minute.
 	// SendTimeoutStreams lists the full names of the streaming methods to which the timeout also applies.
-	UntakenTime  time.Duration
-	TimedStreams []string
-	Unary        grpc.UnaryServerInterceptor
-	Stream       grpc.StreamServerInterceptor
+	SendTimeout        time.Duration
+	SendTimeoutStreams []string
+	Unary              grpc.UnaryServerInterceptor
+	Stream             grpc.StreamServerInterceptor
 }
 
 // CopyingCodec is implemented by codecs that can encode some messages with fewer copies.
@@ -61,29 +61,29 @@ type CopyingCodec interface {
 	Parts(m any) [][]byte
 	// AppendSmall appends the encoded response of a unary RPC to dst. It returns false if the response is not
 	// small.
-	AppendSmall(to []byte, m any) ([]byte, bool)
+	AppendSmall(dst []byte, m any) ([]byte, bool)
 }
 
 // method is a registered unary or streaming method.
 type method struct {
-	name   string // "/package.Service/Method"
-	impl   any
-	unary  grpc.MethodHandler
-	stream grpc.StreamHandler
-	info   grpc.StreamServerInfo
-	atOnce AtOnce
+	name          string // "/package.Service/Method"
+	impl          any
+	unary         grpc.MethodHandler
+	stream        grpc.StreamHandler
+	info          grpc.StreamServerInfo
+	inlineFactory InlineHandlerFactory
 }
 
 // Server serves gRPC, and other HTTP/2 requests if HandleHTTP was called. Register all services
 // before the first call of Serve.
 type Server struct {
-	o            Options
+	opts         Options
 	copyingCodec CopyingCodec // the codec, or nil if it does not implement this
 	methods      map[string]*method
 	services     map[string]grpc.ServiceInfo
-	web          http.Handler // nil if only gRPC is served
-	webLog       *log.Logger
-	workers      workers
+	httpHandler  http.Handler // nil if only gRPC is served
+	httpLog      *log.Logger
+	workers      workerPool
 	running      sync.WaitGroup // counts the connection goroutines
 	// unreservedBytes is the sum of usage.unreservedBytes over all connections.
 	unreservedBytes atomic.Int64
@@ -98,9 +98,9 @@ type Server struct {
 // NewServer returns a server without services.
 func NewServer(o Options) *Server {
 	copying, _ := o.Codec.(CopyingCodec)
-	o.UntakenTime = cmp.Or(o.UntakenTime, time.Minute)
+	o.SendTimeout = cmp.Or(o.SendTimeout, time.Minute)
 	return &Server{
-		o: o, copyingCodec: copying, methods: map[string]*method{}, services: map[string]grpc.ServiceInfo{},
+		opts: o, copyingCodec: copying, methods: map[string]*method{}, services: map[string]grpc.ServiceInfo{},
 		listeners: map[net.Listener]struct{}{}, conns: map[*conn]struct{}{}, stopped: make(chan struct{}),
 	}
 }
@@ -110,7 +110,7 @@ func (s *Server) RegisterService(d *grpc.ServiceDesc, impl any) {
 	info := grpc.ServiceInfo{Metadata: d.Metadata}
 	for _, m := range d.Methods {
 		name := "/" + d.ServiceName + "/" + m.MethodName
-		s.methods[name] = &method{name: name, impl: impl, unary: m.Handler, atOnce: s.o.AtOnce[name]}
+		s.methods[name] = &method{name: name, impl: impl, unary: m.Handler, inlineFactory: s.opts.InlineHandlers[name]}
 		info.Methods = append(info.Methods, grpc.MethodInfo{Name: m.MethodName})
 	}
 	for _, m := range d.Streams {
@@ -129,21 +129,21 @@ func (s *Server) GetServiceInfo() map[string]grpc.ServiceInfo { return s.service
 
 // HandleHTTP sets the handler for requests that are not gRPC. As in etcd, such requests are served only over
 // TLS and are rejected otherwise. Panics in h are logged to l. HandleHTTP must be called before Serve.
-func (s *Server) HandleHTTP(h http.Handler, l *log.Logger) { s.web, s.webLog = h, l }
+func (s *Server) HandleHTTP(h http.Handler, l *log.Logger) { s.httpHandler, s.httpLog = h, l }
 
 // Serve accepts connections until the listener fails or the server stops. It returns nil if the
 // server was stopped. It closes the listener.
 func (s *Server) Serve(l net.Listener) error {
 	defer l.Close()
-	if !s.listen(l) {
+	if !s.addListener(l) {
 		return grpc.ErrServerStopped
 	}
-	var pause time.Duration
+	var backoff time.Duration
 	for {
 		nc, err := l.Accept()
 		if err == nil {
-			pause = 0
-			s.running.Go(func() { s.greet(nc) })
+			backoff = 0
+			s.running.Go(func() { s.serveConn(nc) })
 			continue
 		}
 		select {
@@ -156,16 +156,16 @@ func (s *Server) Serve(l net.Listener) error {
 		if !errors.As(err, &ne) || !ne.Temporary() {
 			return fmt.Errorf("accept: %w", err)
 		}
-		pause = min(max(2*pause, 5*time.Millisecond), maxAcceptPause)
+		backoff = min(max(2*backoff, 5*time.Millisecond), maxAcceptBackoff)
 		select {
 		case <-s.stopped:
 			return nil
-		case <-time.After(pause):
+		case <-time.After(backoff):
 		}
 	}
 }
 
-func (s *Server) listen(l net.Listener) bool {
+func (s *Server) addListener(l net.Listener) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stopping {
@@ -176,14 +176,14 @@ func (s *Server) listen(l net.Listener) bool {
 }
 
 // serveConn performs the handshake on a new connection and serves it until it closes.
-func (s *Server) greet(raw net.Conn) {
-	nc, info, err := s.o.Credentials.ServerHandshake(raw)
+func (s *Server) serveConn(raw net.Conn) {
+	nc, info, err := s.opts.Credentials.ServerHandshake(raw)
 	if err != nil {
 		_ = raw.Close() // without a handshake there is no way to report the error to the client
 		return
 	}
 	c := newConn(s, nc, peer.NewContext(context.Background(), &peer.Peer{Addr: nc.RemoteAddr(), LocalAddr: nc.LocalAddr(), AuthInfo: info}))
-	if !s.admit(c) {
+	if !s.addConn(c) {
 		_ = nc.Close() // the server is stopping
 		return
 	}
@@ -193,7 +193,7 @@ func (s *Server) greet(raw net.Conn) {
 	delete(s.conns, c)
 }
 
-func (s *Server) admit(c *conn) bool {
+func (s *Server) addConn(c *conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.stopping {

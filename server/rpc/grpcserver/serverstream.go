@@ -15,8 +15,8 @@ func (x *stream) Context() context.Context { return x.ctx }
 
 // SendMsg implements grpc.ServerStream. It blocks while the stream has more than maxUnsentBytes queued.
 func (x *stream) SendMsg(m any) error {
-	if known := x.c.s.copyingCodec; known != nil && x.head.compressor == nil {
-		if parts := known.Parts(m); parts != nil {
+	if copying := x.c.s.copyingCodec; copying != nil && x.reqHeader.compressor == nil {
+		if parts := copying.Parts(m); parts != nil {
 			return x.sendParts(parts)
 		}
 	}
@@ -54,14 +54,14 @@ func (x *stream) sendQueued() error {
 	x.transmit()
 	// A handler that replies to a message writes the reply itself. A handler that sends unprompted usually
 	// sends several messages, so a worker writes them in one batch.
-	claimed, others := x.owesAnswer && c.claimWrite(), len(c.streams) > 1
-	if x.owesAnswer = false; !claimed {
-		c.writeSoon()
+	isWriter, hasOtherStreams := x.replyPending && c.tryBecomeWriter(), len(c.streams) > 1
+	if x.replyPending = false; !isWriter {
+		c.scheduleWrite()
 	}
-	wait := claimed || x.unsentLen > unsentBytes
+	wait := isWriter || x.unsentBytes > maxUnsentBytes
 	c.mu.Unlock()
-	if claimed {
-		c.writeAfterOthers(others)
+	if isWriter {
+		c.yieldAndWrite(hasOtherStreams)
 	}
 	if !wait {
 		return nil
@@ -72,12 +72,12 @@ func (x *stream) sendQueued() error {
 func (x *stream) waitSent() error {
 	for {
 		x.c.mu.Lock()
-		n, closed := x.unsentLen, x.closed
+		n, closed := x.unsentBytes, x.closed
 		x.c.mu.Unlock()
 		switch {
 		case closed:
 			return x.closedError()
-		case n <= unsentBytes:
+		case n <= maxUnsentBytes:
 			return nil
 		}
 		select {
@@ -108,7 +108,7 @@ func (x *stream) RecvMsg(m any) error {
 // receive blocks until a message arrives.
 func (x *stream) receive() (*message, error) {
 	for {
-		message, err := x.next()
+		message, err := x.tryReceive()
 		if err != nil || message != nil {
 			return message, err
 		}
@@ -121,30 +121,30 @@ func (x *stream) receive() (*message, error) {
 }
 
 // tryReceive returns the next buffered message, or nil if none has arrived yet.
-func (x *stream) next() (*message, error) {
+func (x *stream) tryReceive() (*message, error) {
 	c := x.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(x.inbox.messages) == 0 && x.inbox.ended {
-		return nil, x.inbox.endError()
+	if len(x.recvBuf.messages) == 0 && x.recvBuf.ended {
+		return nil, x.recvBuf.endError()
 	}
-	if x.receiving = len(x.inbox.messages) == 0; x.receiving {
+	if x.receiving = len(x.recvBuf.messages) == 0; x.receiving {
 		return nil, nil
 	}
-	x.owesAnswer = true
-	before := c.queued()
+	x.replyPending = true
+	before := c.bufferedBytes()
 	next := x.popMessage()
-	if c.extendWindow(x); c.queued() > before {
-		c.writeSoon()
+	if c.extendWindow(x); c.bufferedBytes() > before {
+		c.scheduleWrite()
 	}
 	return &next, nil
 }
 
 // popMessage removes the first message from recvBuf.
 func (x *stream) popMessage() message {
-	first := x.inbox.messages[0]
-	x.inbox.messages = x.inbox.messages[1:]
-	x.inbox.unread -= first.bytes()
+	first := x.recvBuf.messages[0]
+	x.recvBuf.messages = x.recvBuf.messages[1:]
+	x.recvBuf.unreadBytes -= first.sizeBytes()
 	x.updateUsage()
 	return first
 }
@@ -158,12 +158,12 @@ func (x *stream) popMessage() message {
 //
 // SetInlineMessageHandler is a no-op if the client uses compression, or if another server implementation
 // serves the RPC.
-func AnswerAtOnce(ctx context.Context, answer func(message, to []byte) (response []byte, ok bool)) {
-	x := streamOf(ctx)
-	if x == nil || x.head.compressor != nil {
+func SetInlineMessageHandler(ctx context.Context, handler func(message, dst []byte) (response []byte, ok bool)) {
+	x := streamFromContext(ctx)
+	if x == nil || x.reqHeader.compressor != nil {
 		return
 	}
 	x.c.mu.Lock()
 	defer x.c.mu.Unlock()
-	x.inlineHandler = answer
+	x.inlineMessageHandler = handler
 }

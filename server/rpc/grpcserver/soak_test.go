@@ -84,14 +84,14 @@ func TestClumsyClients(t *testing.T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.conns {
-		if u := c.usageNow(); u.abandoned+u.unfinished+u.requestBytes+u.answerBytes+u.unreservedBytes+u.largeWindows+len(u.waiting)+len(u.stalled) != 0 {
+		if u := c.usageNow(); u.abandonedHandlers+u.incompleteRequests+u.requestBytes+u.unreadResponseBytes+u.unreservedBytes+u.largeWindows+len(u.waiting)+len(u.stalled) != 0 {
 			t.Errorf("a connection without calls uses %+v", u)
 		}
 	}
 }
 
 // leftBehind counts busy goroutines, open file descriptors and bytes of the heap.
-func (r *running) leftBehind(t *testing.T) [3]int {
+func (r *testServer) leftBehind(t *testing.T) [3]int {
 	t.Helper()
 	files, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
@@ -108,7 +108,7 @@ func (r *running) leftBehind(t *testing.T) [3]int {
 }
 
 // behaveWell sends RPCs until stop is done, and checks each response.
-func (r *running) behaveWell(t *testing.T, stop context.Context, rng *rand.Rand) {
+func (r *testServer) behaveWell(t *testing.T, stop context.Context, rng *rand.Rand) {
 	t.Helper()
 	conn, err := grpc.NewClient(r.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 // maxReadsPerFlush is how many consecutive reads may return data before the reader flushes its responses.
-const maxReads = 4
+const maxReadsPerFlush = 4
 
 // socket lets the goroutine that reads a connection also write to it, which saves waking another goroutine.
 // The reader flushes just before it would block. Its writes are non-blocking, because otherwise both sides
@@ -67,7 +67,7 @@ func (s *socket) Read(b []byte) (int, error) {
 // tryReceive returns false if no data is available. The runtime then waits for data and calls it again.
 func (s *socket) tryReceive(fd uintptr) bool {
 	s.received, s.receiveErr = retryInterrupted(syscall.Read, fd, s.in)
-	if s.reads++; s.received > 0 && s.reads < maxReads {
+	if s.reads++; s.received > 0 && s.reads < maxReadsPerFlush {
 		return true
 	}
 	s.reads = 0

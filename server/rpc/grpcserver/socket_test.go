@@ -94,7 +94,7 @@ func watchRaw(t *testing.T, addr string, e echo) *rawClient {
 	w := dialRaw(t, addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: maxWindow})
 	w.must(w.WriteWindowUpdate(0, maxWindow-initialWindow))
 	w.headers(1, false, ":path", pb.Watch_Watch_FullMethodName)
-	for e.answeredInline.Load() == 0 { // until then, the handler has answered every request
+	for e.servedInline.Load() == 0 { // until then, the handler has answered every request
 		w.must(w.WriteData(1, false, watchRequest(t, "brief")))
 		w.nextData()
 	}
@@ -122,7 +122,7 @@ func (w *rawClient) nextData() []byte {
 }
 
 // A client that half-closes the connection after its request still gets the response.
-func TestAnswerAfterClientHangsUp(t *testing.T) {
+func TestResponseAfterClientHalfClose(t *testing.T) {
 	r := start(t, "transport")
 	w := watchRaw(t, r.addr, r.echo)
 	w.must(w.WriteData(1, false, watchRequest(t, "brief and last")))

@@ -18,18 +18,18 @@ import (
 
 const (
 	// messagePrefixBytes is the length of gRPC's message prefix: a compression flag and a four-byte length.
-	prefixBytes = 5
+	messagePrefixBytes = 5
 	// maxUnsentBytes is how much unsent data a stream may queue before SendMsg blocks.
-	unsentBytes = 64 << 10
+	maxUnsentBytes = 64 << 10
 )
 
 // stream is one RPC or plain HTTP request. Handlers of streaming RPCs receive it as a grpc.ServerStream.
 type stream struct {
-	c      *conn
-	id     uint32
-	head   *head
-	ctx    context.Context // created lazily by ensureContext
-	cancel context.CancelFunc
+	c         *conn
+	id        uint32
+	reqHeader *requestHeader
+	ctx       context.Context // created lazily by ensureContext
+	cancel    context.CancelFunc
 	// deadline is the RPC's deadline, or zero if it has none.
 	deadline time.Time
 	// request holds the single message of a unary RPC. It is empty if the client sent none.
@@ -37,37 +37,37 @@ type stream struct {
 
 	// c.mu guards the fields below.
 
-	inbox inbox
+	recvBuf recvBuffer
 	// replyPending is set if the handler has received a message and has not sent one since.
-	owesAnswer bool
+	replyPending bool
 	// inlineMessageHandler responds to messages on the reader's goroutine while the handler is blocked in
 	// RecvMsg, which sets receiving (see SetInlineMessageHandler).
-	inlineHandler func(message, to []byte) (response []byte, ok bool)
-	receiving     bool
-	arrived, sent chan struct{} // wake the handler when a message arrives or all data has been sent
+	inlineMessageHandler func(message, dst []byte) (response []byte, ok bool)
+	receiving            bool
+	arrived, sent        chan struct{} // wake the handler when a message arrives or all data has been sent
 
 	header, trailer metadata.MD
 	headersSent     bool // the response headers have been queued
 	// finalStatus is the RPC's status, once known. It is sent after the last byte of data.
-	final *status.Status
+	finalStatus *status.Status
 	// closed is set once the RPC has finished or was reset. Nothing more is sent.
 	closed bool
 	// cancelListener, if not nil, is notified when the client resets the stream. continued is set once
 	// DeferredCall.Continue has passed the RPC to a worker; only that worker may then end it.
-	forgetter  Forgetter
-	handedOver bool
-	parked     bool  // listed in c.parked
-	window     int64 // the stream's remaining send window
+	cancelListener CancelListener
+	continued      bool
+	parked         bool  // listed in c.parked
+	sendWindow     int64 // the stream's remaining send window
 
 	// awaitingRequest is set while the RPC cannot start because its request is incomplete. running is set
 	// while the handler runs. abandoned is set if the client reset the stream while the handler was running.
-	unfinished, running, abandoned bool
+	awaitingRequest, running, abandoned bool
 	// stopDeadlineWatch undoes watchDeadline. It is nil if the deadline is not being watched.
-	unwatch func() bool
+	stopDeadlineWatch func() bool
 	// receivedBytes is how much of the request body has arrived. fieldBytes is the size of the request's
 	// header fields.
-	received   int64
-	fieldBytes int
+	receivedBytes int64
+	fieldBytes    int
 	// countedBytes is this RPC's share of c.requestBytes and, if the request is complete, of
 	// c.completeRequestBytes. largeWindow is set if c.largeWindows counts this RPC, and stalled if it is in
 	// c.stalled.
@@ -75,81 +75,81 @@ type stream struct {
 	largeWindow, complete, stalled bool
 
 	// unsent holds the data to send. The first unsentOffset bytes of its first buffer have already been sent.
-	unsent      mem.BufferSlice
-	sentOfFirst int
-	unsentLen   int // the number of bytes left to send
+	unsent       mem.BufferSlice
+	unsentOffset int
+	unsentBytes  int // the number of bytes left to send
 	// lastProgress is when unsent data was last sent, or first queued, relative to conn.createdAt.
-	tookAt time.Duration
+	lastProgress time.Duration
 	// unreserved is set if the response is counted in usage.unreservedBytes.
 	unreserved bool
 }
 
 // ensureContext creates the RPC's context if it has none yet. An RPC that completes inline never needs one.
-func (x *stream) makeContext() {
+func (x *stream) ensureContext() {
 	switch {
 	case x.ctx != nil:
 	case x.deadline.IsZero():
-		x.ctx, x.cancel = context.WithCancel(x.head.ctx)
+		x.ctx, x.cancel = context.WithCancel(x.reqHeader.ctx)
 	default:
-		x.ctx, x.cancel = context.WithDeadline(x.head.ctx, x.deadline)
+		x.ctx, x.cancel = context.WithDeadline(x.reqHeader.ctx, x.deadline)
 	}
 }
 
 // handlerContext returns the RPC's context with the stream attached, as grpc.SetHeader and similar functions
 // require.
 func (x *stream) handlerContext() context.Context {
-	return grpc.NewContextWithServerTransportStream(x.ctx, (*fields)(x))
+	return grpc.NewContextWithServerTransportStream(x.ctx, (*transportStream)(x))
 }
 
-func (x *stream) isUnary() bool { return x.head.method != nil && x.head.method.unary != nil }
+func (x *stream) isUnary() bool { return x.reqHeader.method != nil && x.reqHeader.method.unary != nil }
 
 // needsCompleteRequest reports whether the handler starts only once the request is complete. This applies to
 // unary RPCs, and to HTTP requests with a short body so that a wrong content-length is caught first. HTTP
 // requests with a longer body start when their first data arrives.
 func (x *stream) needsCompleteRequest() bool {
-	return x.isUnary() || x.head.length >= 0 && x.head.length <= streamWindow
+	return x.isUnary() || x.reqHeader.contentLength >= 0 && x.reqHeader.contentLength <= streamWindow
 }
 
 // run implements task.
 func (x *stream) run() {
-	if x.head.web {
+	if x.reqHeader.isHTTP {
 		defer x.cancel()
-		x.serveWeb()
+		x.serveHTTP()
 		return
 	}
 	x.ctx = x.handlerContext()
-	m, s := x.head.method, x.c.s
+	m, s := x.reqHeader.method, x.c.s
 	if m.unary == nil {
 		defer x.cancel()
-		x.end(finalMessage{}, s.o.Stream(m.impl, x, &m.info, m.stream), true)
+		x.end(finalMessage{}, s.opts.Stream(m.impl, x, &m.info, m.stream), true)
 		return
 	}
-	response, err := m.unary(m.impl, x.ctx, x.decodeRequest, s.o.Unary)
-	x.answer(response, err, true)
+	response, err := m.unary(m.impl, x.ctx, x.decodeRequest, s.opts.Unary)
+	x.respond(response, err, true)
 }
 
 // finalMessage is the last message of an RPC, in one of two forms. borrowed still belongs to the caller and
 // must be copied. Ownership of data passes to the stream.
 type finalMessage struct {
-	copied []byte
-	data   mem.BufferSlice
+	borrowed []byte
+	data     mem.BufferSlice
 }
 
 // responseBufferPool provides the buffers for small responses.
-var responses = sync.Pool{New: func() any { return new([]byte) }}
+var responseBufferPool = sync.Pool{New: func() any { return new([]byte) }}
 
 // respond ends a unary RPC with a response or an error. If mayBlock is set, the calling goroutine may write
 // to the connection itself and so may block on the client.
-func (x *stream) answer(response any, err error, mayWait bool) {
+func (x *stream) respond(response any, err error, mayBlock bool) {
 	if x.cancel != nil { // nil if the RPC never needed a context
 		defer x.cancel()
 	}
-	if copying := x.c.s.copyingCodec; err == nil && copying != nil && x.head.compressor == nil {
-		b := responses.Get().(*[]byte)
-		defer responses.Put(b)
+	if copying := x.c.s.copyingCodec; err == nil && copying != nil && x.reqHeader.compressor == nil {
+		b := responseBufferPool.Get().(*[]byte)
+		defer responseBufferPool.Put(b)
 		var small bool
 		if *b, small = copying.AppendSmall((*b)[:0], response); small {
-			x.end(finalMessage{copied: *b}, nil, mayWait)
+			x.end(finalMessage{borrowed: *b}, nil, mayBlock)
 			return
 		}
 	}
@@ -157,13 +157,13 @@ func (x *stream) answer(response any, err error, mayWait bool) {
 	if err == nil {
 		data, err = x.encode(response)
 	}
-	x.end(finalMessage{data: data}, err, mayWait)
+	x.end(finalMessage{data: data}, err, mayBlock)
 }
 
 // decodeRequest decodes the message of a unary RPC. It returns the same errors as grpc.Server.
 func (x *stream) decodeRequest(m any) error {
 	if len(x.request) == 0 {
-		if err := x.inbox.endError(); err != io.EOF { //nolint:errorlint // nobody wraps it
+		if err := x.recvBuf.endError(); err != io.EOF { //nolint:errorlint // nobody wraps it
 			return err
 		}
 		return status.Error(codes.Internal, "cardinality violation: received no request message from non-client-streaming RPC")
@@ -171,20 +171,20 @@ func (x *stream) decodeRequest(m any) error {
 	if err := x.decode(x.request[0], m); err != nil {
 		return err
 	}
-	if err := x.inbox.endError(); err != io.EOF { //nolint:errorlint // nobody wraps it
+	if err := x.recvBuf.endError(); err != io.EOF { //nolint:errorlint // nobody wraps it
 		return err
 	}
 	return nil
 }
 
 var (
-	succeeded       = status.New(codes.OK, "")
-	errManyRequests = status.New(codes.Internal, "cardinality violation: received multiple request messages for non-client-streaming RPC")
+	statusOK               = status.New(codes.OK, "")
+	statusMultipleRequests = status.New(codes.Internal, "cardinality violation: received multiple request messages for non-client-streaming RPC")
 )
 
 // end sends the last message, if there is one, and the status.
-func (x *stream) end(m finalMessage, err error, mayWait bool) {
-	st := succeeded
+func (x *stream) end(m finalMessage, err error, mayBlock bool) {
+	st := statusOK
 	if err != nil {
 		var ok bool
 		if st, ok = status.FromError(err); !ok {
@@ -194,21 +194,21 @@ func (x *stream) end(m finalMessage, err error, mayWait bool) {
 	c := x.c
 	c.mu.Lock()
 	wasOpen := !x.closed
-	if x.endWith(m, st); wasOpen && x.closed && x.forgetter != nil { // after NotifyOnCancel, x is used only to end the RPC, so it is now free
-		x.reuse()
+	if x.endLocked(m, st); wasOpen && x.closed && x.cancelListener != nil { // after NotifyOnCancel, x is used only to end the RPC, so it is now free
+		x.recycle()
 	}
-	claimed, others := mayWait && c.claimWrite(), len(c.streams) > 0
-	if !claimed {
-		c.writeSoon()
+	isWriter, hasOtherStreams := mayBlock && c.tryBecomeWriter(), len(c.streams) > 0
+	if !isWriter {
+		c.scheduleWrite()
 	}
 	c.mu.Unlock()
-	if claimed {
-		c.writeAfterOthers(others)
+	if isWriter {
+		c.yieldAndWrite(hasOtherStreams)
 	}
 }
 
 // endLocked is like end, but the caller holds conn.mu and is responsible for the write.
-func (x *stream) endWith(m finalMessage, st *status.Status) {
+func (x *stream) endLocked(m finalMessage, st *status.Status) {
 	if x.handlerReturned(); x.closed {
 		m.data.Free()
 		return
@@ -216,33 +216,33 @@ func (x *stream) endWith(m finalMessage, st *status.Status) {
 	switch {
 	case m.data != nil:
 		x.queue(m.data)
-	case x.isUnary() && st == succeeded: // a unary response is sent even if it is empty
-		x.queueCopy(m.copied)
+	case x.isUnary() && st == statusOK: // a unary response is sent even if it is empty
+		x.queueCopy(m.borrowed)
 	}
-	x.final = st
-	if x.unsentLen > 0 {
-		x.waits()
+	x.finalStatus = st
+	if x.unsentBytes > 0 {
+		x.trackUnreadResponse()
 	}
 	x.transmit()
 }
 
 // sendHeaders queues the response headers, unless they have already been sent.
-func (x *stream) begin() {
+func (x *stream) sendHeaders() {
 	if !x.headersSent {
 		x.headersSent = true
 		c := x.c
-		c.alive.sentSincePing = true
-		out := c.outBuffer()
-		block := c.fields.headers(x.head, x.header)
-		*c.out = appendHeaders(out, block, c.peer.maxFrame, 0, x.id)
+		c.keepalive.sentSincePing = true
+		out := c.writeBuffer()
+		block := c.headerEncoder.headers(x.reqHeader, x.header)
+		*c.writeBuf = appendHeaders(out, block, c.peer.maxFrame, 0, x.id)
 	}
 }
 
 // queueParts queues an uncompressed message that consists of several parts. The caller may modify the first
 // part afterwards, but not the others.
 func (x *stream) queueParts(parts ...[]byte) {
-	x.begin()
-	if !x.sendNow(parts...) {
+	x.sendHeaders()
+	if !x.trySendNow(parts...) {
 		data := mem.BufferSlice{mem.SliceBuffer(slices.Clone(parts[0]))}
 		for _, p := range parts[1:] {
 			data = append(data, mem.SliceBuffer(p))
@@ -253,118 +253,118 @@ func (x *stream) queueParts(parts ...[]byte) {
 
 // queueCopy queues a copy of an uncompressed message, so the caller may reuse b.
 func (x *stream) queueCopy(b []byte) {
-	x.begin()
-	if !x.sendNow(b) {
+	x.sendHeaders()
+	if !x.trySendNow(b) {
 		x.queue(mem.BufferSlice{mem.SliceBuffer(slices.Clone(b))})
 	}
 }
 
 // trySendNow copies an uncompressed message into the connection's write buffer. It returns false if the
 // message cannot be sent yet.
-func (x *stream) sendNow(parts ...[]byte) bool {
+func (x *stream) trySendNow(parts ...[]byte) bool {
 	n := 0
 	for _, p := range parts {
 		n += len(p)
 	}
-	if !x.fits(prefixBytes + n) {
+	if !x.canSendNow(messagePrefixBytes + n) {
 		return false
 	}
 	c := x.c
-	out := append(appendFrame(c.outBuffer(), prefixBytes+n, http2.FrameData, 0, x.id), 0)
+	out := append(appendFrameHeader(c.writeBuffer(), messagePrefixBytes+n, http2.FrameData, 0, x.id), 0)
 	out = binary.BigEndian.AppendUint32(out, uint32(n))
 	for _, p := range parts {
 		out = append(out, p...)
 	}
-	*c.out = out
-	x.useWindow(prefixBytes + n)
+	*c.writeBuf = out
+	x.consumeWindow(messagePrefixBytes + n)
 	return true
 }
 
 // canSendNow reports whether n bytes can be sent immediately in a single frame.
-func (x *stream) fits(n int) bool {
+func (x *stream) canSendNow(n int) bool {
 	c := x.c
-	return x.unsentLen == 0 && int64(n) <= min(x.window, c.window) && n <= c.peer.maxFrame && c.queued() <= outBytes
+	return x.unsentBytes == 0 && int64(n) <= min(x.sendWindow, c.sendWindow) && n <= c.peer.maxFrame && c.bufferedBytes() <= maxWriteBufferBytes
 }
 
 // queue queues an encoded message, and sends it immediately if possible.
 func (x *stream) queue(data mem.BufferSlice) {
-	x.begin()
+	x.sendHeaders()
 	n := data.Len()
-	var room [prefixBytes]byte
-	prefix := room[:]
-	if x.head.web {
+	var prefixBuf [messagePrefixBytes]byte
+	prefix := prefixBuf[:]
+	if x.reqHeader.isHTTP {
 		prefix = nil
-	} else if binary.BigEndian.PutUint32(prefix[1:], uint32(n)); x.head.compressor != nil {
+	} else if binary.BigEndian.PutUint32(prefix[1:], uint32(n)); x.reqHeader.compressor != nil {
 		prefix[0] = 1
 	}
 	c := x.c
-	if n += len(prefix); !x.fits(n) {
-		if x.unsentLen == 0 {
-			x.tookAt = time.Since(c.begin)
+	if n += len(prefix); !x.canSendNow(n) {
+		if x.unsentBytes == 0 {
+			x.lastProgress = time.Since(c.createdAt)
 		}
 		if len(prefix) > 0 {
 			x.unsent = append(x.unsent, mem.SliceBuffer(slices.Clone(prefix)))
 		}
 		x.unsent = append(x.unsent, data...)
-		x.unsentLen += n
+		x.unsentBytes += n
 		return
 	}
-	out := append(appendFrame(c.outBuffer(), n, http2.FrameData, 0, x.id), prefix...)
+	out := append(appendFrameHeader(c.writeBuffer(), n, http2.FrameData, 0, x.id), prefix...)
 	for _, b := range data {
 		out = append(out, b.ReadOnlyData()...)
 		b.Free()
 	}
-	*c.out = out
-	x.useWindow(n)
+	*c.writeBuf = out
+	x.consumeWindow(n)
 }
 
-func (x *stream) useWindow(n int) {
-	x.window -= int64(n)
-	x.c.window -= int64(n)
-	x.c.alive.sentSincePing = true
+func (x *stream) consumeWindow(n int) {
+	x.sendWindow -= int64(n)
+	x.c.sendWindow -= int64(n)
+	x.c.keepalive.sentSincePing = true
 }
 
 // transmit sends as much data as flow control and maxWriteBufferBytes allow, and parks the stream if data
 // remains. If the RPC has ended, the status follows the last byte.
 func (x *stream) transmit() {
 	c := x.c
-	for x.unsentLen > 0 {
-		n := min(int64(min(x.unsentLen, c.peer.maxFrame)), x.window, c.window)
-		if n <= 0 || c.queued() >= outBytes {
+	for x.unsentBytes > 0 {
+		n := min(int64(min(x.unsentBytes, c.peer.maxFrame)), x.sendWindow, c.sendWindow)
+		if n <= 0 || c.bufferedBytes() >= maxWriteBufferBytes {
 			if !x.parked {
 				x.parked = true
 				c.parked = append(c.parked, x)
-				if x.holdsMemory() {
-					c.watchUntaken()
+				if x.hasSendTimeout() {
+					c.armSendTimeout()
 				}
 			}
 			return
 		}
-		*c.out = x.moveUnsent(appendFrame(c.outBuffer(), int(n), http2.FrameData, 0, x.id), int(n))
-		x.useWindow(int(n))
+		*c.writeBuf = x.moveUnsent(appendFrameHeader(c.writeBuffer(), int(n), http2.FrameData, 0, x.id), int(n))
+		x.consumeWindow(int(n))
 	}
 	wake(x.sent)
-	if x.final != nil {
+	if x.finalStatus != nil {
 		x.finish()
 	}
 }
 
 // moveUnsent appends the next n bytes of unsent data to out.
 func (x *stream) moveUnsent(out []byte, n int) []byte {
-	x.unsentLen -= n
-	x.tookAt = time.Since(x.c.begin)
-	if x.final != nil {
-		x.taken(n)
+	x.unsentBytes -= n
+	x.lastProgress = time.Since(x.c.createdAt)
+	if x.finalStatus != nil {
+		x.releaseUnreadResponse(n)
 	}
 	for n > 0 {
-		b := x.unsent[0].ReadOnlyData()[x.sentOfFirst:]
+		b := x.unsent[0].ReadOnlyData()[x.unsentOffset:]
 		k := min(n, len(b))
 		out = append(out, b[:k]...)
 		n -= k
-		if x.sentOfFirst += k; k == len(b) {
+		if x.unsentOffset += k; k == len(b) {
 			x.unsent[0].Free()
 			x.unsent[0] = nil
-			x.unsent, x.sentOfFirst = x.unsent[1:], 0
+			x.unsent, x.unsentOffset = x.unsent[1:], 0
 		}
 	}
 	return out
@@ -372,33 +372,33 @@ func (x *stream) moveUnsent(out []byte, n int) []byte {
 
 // finish sends the status and closes the stream.
 func (x *stream) finish() {
-	c, http := x.c, 0
-	c.alive.sentSincePing = true
-	if x.head.web {
-		x.finishWeb()
+	c, httpStatus := x.c, 0
+	c.keepalive.sentSincePing = true
+	if x.reqHeader.isHTTP {
+		x.finishHTTP()
 		return
 	}
 	if len(x.header) > 0 {
-		x.begin()
+		x.sendHeaders()
 	}
 	if !x.headersSent {
-		http = x.head.httpStatus
+		httpStatus = x.reqHeader.httpStatus
 	}
-	out := c.outBuffer()
-	*c.out = appendHeaders(out, c.fields.trailers(http, x.head, x.final, x.trailer), c.peer.maxFrame, http2.FlagHeadersEndStream, x.id)
-	if !x.inbox.ended {
-		c.reset(x.id, http2.ErrCodeNo)
+	out := c.writeBuffer()
+	*c.writeBuf = appendHeaders(out, c.headerEncoder.trailers(httpStatus, x.reqHeader, x.finalStatus, x.trailer), c.peer.maxFrame, http2.FlagHeadersEndStream, x.id)
+	if !x.recvBuf.ended {
+		c.queueReset(x.id, http2.ErrCodeNo)
 	}
 	x.closed = true
 	x.updateUsage()
-	c.forget(x)
+	c.deleteStream(x)
 }
 
 // stopAwaitingRequest removes the stream from the connection's count of incomplete requests.
-func (x *stream) finishRequest() {
-	if x.unfinished {
-		x.unfinished = false
-		x.c.unfinished--
+func (x *stream) stopAwaitingRequest() {
+	if x.awaitingRequest {
+		x.awaitingRequest = false
+		x.c.incompleteRequests--
 	}
 }
 
@@ -406,14 +406,14 @@ func (x *stream) finishRequest() {
 func (x *stream) drop() {
 	c := x.c
 	x.closed = true
-	x.finishRequest()
-	if x.final != nil {
-		x.taken(x.unsentLen)
+	x.stopAwaitingRequest()
+	if x.finalStatus != nil {
+		x.releaseUnreadResponse(x.unsentBytes)
 	}
 	if len(x.unsent) > 0 {
 		x.unsent.Free()
 	}
-	x.unsent, x.unsentLen = nil, 0
+	x.unsent, x.unsentBytes = nil, 0
 	if x.parked {
 		x.parked, c.parked = false, removeStream(c.parked, x)
 	}
@@ -422,11 +422,11 @@ func (x *stream) drop() {
 	}
 	if x.running {
 		x.abandoned = true
-		c.abandoned++
-		x.inbox.messages = nil
+		c.abandonedHandlers++
+		x.recvBuf.messages = nil
 	} else {
 		c.waiting = removeStream(c.waiting, x)
-		x.inbox.clear()
+		x.recvBuf.clear()
 	}
 	x.updateUsage()
 }
@@ -435,7 +435,7 @@ func (x *stream) drop() {
 // conn.mu.
 func (x *stream) abort() {
 	x.c.mu.Lock()
-	forget, unwatch, cancel := x.forgetter, x.unwatch, x.cancel
+	listener, unwatch, cancel := x.cancelListener, x.stopDeadlineWatch, x.cancel
 	x.c.mu.Unlock()
 	if unwatch != nil {
 		unwatch()
@@ -443,8 +443,8 @@ func (x *stream) abort() {
 	if cancel != nil {
 		cancel()
 	}
-	if forget != nil {
-		forget.Forgotten()
+	if listener != nil {
+		listener.OnCancel()
 	}
 }
 

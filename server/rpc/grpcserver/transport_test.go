@@ -24,7 +24,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestUnary(t *testing.T) {
-	both(t, func(t *testing.T, ctx context.Context, r *running) {
+	both(t, func(t *testing.T, ctx context.Context, r *testServer) {
 		kv := pb.NewKVClient(r.conn)
 		for _, size := range []int{0, 1, 100, 16 << 10, 64 << 10, 300_000, 3 << 20} {
 			value := bytes.Repeat([]byte{7}, size)
@@ -37,7 +37,7 @@ func TestUnary(t *testing.T) {
 }
 
 func TestUnaryInParallel(t *testing.T) {
-	both(t, func(t *testing.T, ctx context.Context, r *running) {
+	both(t, func(t *testing.T, ctx context.Context, r *testServer) {
 		kv := pb.NewKVClient(r.conn)
 		var callers sync.WaitGroup
 		for i := range 300 { // more than maxStreams
@@ -56,7 +56,7 @@ func TestUnaryInParallel(t *testing.T) {
 }
 
 func TestCompressed(t *testing.T) {
-	both(t, func(t *testing.T, ctx context.Context, r *running) {
+	both(t, func(t *testing.T, ctx context.Context, r *testServer) {
 		value := bytes.Repeat([]byte("packs well "), 10_000)
 		resp, err := pb.NewKVClient(r.conn).Put(ctx, &pb.PutRequest{Value: value}, grpc.UseCompressor(gzip.Name))
 		if err != nil || !bytes.Equal(resp.PrevKv.Value, value) {
@@ -71,7 +71,7 @@ func TestCompressed(t *testing.T) {
 
 // The encoded header fields that a connection keeps are not used for other kinds of responses.
 func TestResponseKindsAlternate(t *testing.T) {
-	both(t, func(t *testing.T, ctx context.Context, r *running) {
+	both(t, func(t *testing.T, ctx context.Context, r *testServer) {
 		kv := pb.NewKVClient(r.conn)
 		for i, options := range [][]grpc.CallOption{{grpc.UseCompressor(gzip.Name)}, {}, {grpc.CallContentSubtype("proto")}, {}, {grpc.UseCompressor(gzip.Name)}} {
 			for range 3 {
@@ -84,7 +84,7 @@ func TestResponseKindsAlternate(t *testing.T) {
 }
 
 func TestStatusesAndMetadata(t *testing.T) {
-	both(t, func(t *testing.T, ctx context.Context, r *running) {
+	both(t, func(t *testing.T, ctx context.Context, r *testServer) {
 		for _, text := range []string{"", "plain", "key % of 100%: größer\n", strings.Repeat("long ", 10_000)} {
 			var header, trailer metadata.MD
 			ctx := metadata.AppendToOutgoingContext(ctx, "said", "a", "said", "b", "raw-bin", "\x00\xff")
@@ -102,7 +102,7 @@ func TestStatusesAndMetadata(t *testing.T) {
 
 // Both servers refuse calls with the same messages.
 func TestRefusals(t *testing.T) {
-	both(t, func(t *testing.T, ctx context.Context, r *running) {
+	both(t, func(t *testing.T, ctx context.Context, r *testServer) {
 		for method, want := range map[string]string{
 			"/no.Such/Method":                "rpc error: code = Unimplemented desc = unknown service no.Such",
 			"/etcdserverpb.KV/No":            "rpc error: code = Unimplemented desc = unknown method No for service etcdserverpb.KV",
@@ -125,7 +125,7 @@ func TestRefusals(t *testing.T) {
 }
 
 func TestCancelAndDeadline(t *testing.T) {
-	both(t, func(t *testing.T, ctx context.Context, r *running) {
+	both(t, func(t *testing.T, ctx context.Context, r *testServer) {
 		kv := pb.NewKVClient(r.conn)
 		canceled, cancel := context.WithCancel(ctx)
 		go func() { <-r.entered; cancel() }()
@@ -145,7 +145,7 @@ func TestCancelAndDeadline(t *testing.T) {
 }
 
 func TestStreams(t *testing.T) {
-	both(t, func(t *testing.T, ctx context.Context, r *running) {
+	both(t, func(t *testing.T, ctx context.Context, r *testServer) {
 		var streams sync.WaitGroup
 		for i := range 50 {
 			streams.Go(func() {
@@ -177,7 +177,7 @@ func TestStreams(t *testing.T) {
 }
 
 func TestStreamEndsByServer(t *testing.T) {
-	both(t, func(t *testing.T, ctx context.Context, r *running) {
+	both(t, func(t *testing.T, ctx context.Context, r *testServer) {
 		s, err := pb.NewWatchClient(r.conn).Watch(ctx)
 		if err != nil {
 			t.Fatal(err)
@@ -194,7 +194,7 @@ func TestStreamEndsByServer(t *testing.T) {
 
 // A client with small windows gets all of a long stream, and other calls continue meanwhile.
 func TestLongStreamToSlowReader(t *testing.T) {
-	both(t, func(t *testing.T, ctx context.Context, r *running) {
+	both(t, func(t *testing.T, ctx context.Context, r *testServer) {
 		s, err := pb.NewMaintenanceClient(r.conn).Snapshot(ctx, &pb.SnapshotRequest{})
 		if err != nil {
 			t.Fatal(err)
@@ -218,7 +218,7 @@ func TestLongStreamToSlowReader(t *testing.T) {
 
 // GracefulStop waits for the running calls.
 func TestGracefulStop(t *testing.T) {
-	both(t, func(t *testing.T, ctx context.Context, r *running) {
+	both(t, func(t *testing.T, ctx context.Context, r *testServer) {
 		s, err := pb.NewWatchClient(r.conn).Watch(ctx)
 		if err != nil {
 			t.Fatal(err)
@@ -262,7 +262,7 @@ func TestGracefulStop(t *testing.T) {
 
 // Stop ends the running calls.
 func TestStop(t *testing.T) {
-	both(t, func(t *testing.T, ctx context.Context, r *running) {
+	both(t, func(t *testing.T, ctx context.Context, r *testServer) {
 		done := make(chan error, 1)
 		go func() {
 			_, err := pb.NewKVClient(r.conn).Compact(ctx, &pb.CompactionRequest{})
@@ -280,13 +280,13 @@ func TestStop(t *testing.T) {
 }
 
 // Another goroutine may respond to an RPC, and is notified when the client cancels.
-func TestAnsweredLater(t *testing.T) {
-	later := make(chan *Deferred)
+func TestDeferredResponse(t *testing.T) {
+	later := make(chan *DeferredCall)
 	r := startWith(t, func(o *Options) {
-		o.AtOnce = map[string]AtOnce{pb.KV_Txn_FullMethodName: func(context.Context) Answerer {
-			return func(d *Deferred, _, _ []byte) ([]byte, Outcome) {
+		o.InlineHandlers = map[string]InlineHandlerFactory{pb.KV_Txn_FullMethodName: func(context.Context) InlineHandler {
+			return func(d *DeferredCall, _, _ []byte) ([]byte, InlineResult) {
 				later <- d
-				return nil, AnsweredLater
+				return nil, InlineDeferred
 			}
 		}}
 	})
@@ -304,12 +304,12 @@ func TestAnsweredLater(t *testing.T) {
 		return done
 	}
 	done := call(ctx)
-	(<-later).Answer(&pb.TxnResponse{Succeeded: true}, nil)
+	(<-later).Respond(&pb.TxnResponse{Succeeded: true}, nil)
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
 	done = call(ctx)
-	(<-later).Answer(nil, status.Error(codes.Aborted, "as told"))
+	(<-later).Respond(nil, status.Error(codes.Aborted, "as told"))
 	if err := <-done; status.Code(err) != codes.Aborted {
 		t.Errorf("got %v", err)
 	}
@@ -317,17 +317,17 @@ func TestAnsweredLater(t *testing.T) {
 	brief, giveUp := context.WithCancel(ctx)
 	done = call(brief)
 	d := <-later
-	d.Forget(forgetter(func() { gone <- struct{}{} }))
+	d.NotifyOnCancel(cancelListenerFunc(func() { gone <- struct{}{} }))
 	giveUp()
 	<-gone
 	<-done
-	d.Answer(&pb.TxnResponse{}, nil) // has no effect any more
-	d.Forget(forgetter(func() { gone <- struct{}{} }))
+	d.Respond(&pb.TxnResponse{}, nil) // has no effect any more
+	d.NotifyOnCancel(cancelListenerFunc(func() { gone <- struct{}{} }))
 	<-gone
 
 	done = call(ctx)
 	d = <-later
-	d.Forget(forgetter(func() { gone <- struct{}{} }))
+	d.NotifyOnCancel(cancelListenerFunc(func() { gone <- struct{}{} }))
 	r.Stop()
 	<-gone
 	if err := <-done; status.Code(err) != codes.Unavailable {
@@ -337,8 +337,8 @@ func TestAnsweredLater(t *testing.T) {
 
 // Responses keep the order of their requests, whether they are sent inline or by the handler. A client that
 // does not read its responses cannot send without limit.
-func TestAnsweredAtOnce(t *testing.T) {
-	both(t, func(t *testing.T, ctx context.Context, r *running) {
+func TestInlineMessageHandler(t *testing.T) {
+	both(t, func(t *testing.T, ctx context.Context, r *testServer) {
 		stream, err := pb.NewWatchClient(r.conn).Watch(ctx)
 		if err != nil {
 			t.Fatal(err)
@@ -364,7 +364,7 @@ func TestAnsweredAtOnce(t *testing.T) {
 			}
 			receive(i)
 		}
-		if n := r.answeredInline.Load(); (n > 0) != (r.kind == "transport") {
+		if n := r.servedInline.Load(); (n > 0) != (r.kind == "transport") {
 			t.Errorf("%d of %d were answered at once", n, one)
 		}
 		sent := make(chan error, 1)

@@ -9,22 +9,22 @@ import (
 
 const (
 	// maxSmallResponseBytes is the size of the largest response for which handlers reserve no memory.
-	smallAnswerBytes = 16<<10 + prefixBytes
+	maxSmallResponseBytes = 16<<10 + messagePrefixBytes
 	// unreservedAllowanceBytes is how much of such responses a connection may always leave unread.
-	fewAnswerBytes = 64 << 10
+	unreservedAllowanceBytes = 64 << 10
 )
 
 // trackUnreadResponse starts counting the unsent part of a finished response against the connection's limits.
-func (x *stream) waits() {
-	x.c.answerBytes += x.unsentLen
-	if x.unreserved = x.head.web || x.head.compressor != nil || x.unsentLen <= smallAnswerBytes; x.unreserved {
-		x.c.countUnreserved(x.unsentLen)
+func (x *stream) trackUnreadResponse() {
+	x.c.unreadResponseBytes += x.unsentBytes
+	if x.unreserved = x.reqHeader.isHTTP || x.reqHeader.compressor != nil || x.unsentBytes <= maxSmallResponseBytes; x.unreserved {
+		x.c.countUnreserved(x.unsentBytes)
 	}
 }
 
 // releaseUnreadResponse stops counting n bytes of a response that were sent or discarded.
-func (x *stream) taken(n int) {
-	x.c.answerBytes -= n
+func (x *stream) releaseUnreadResponse(n int) {
+	x.c.unreadResponseBytes -= n
 	if x.unreserved {
 		x.c.countUnreserved(-n)
 	}
@@ -38,26 +38,26 @@ func (c *conn) countUnreserved(n int) {
 // hasSendTimeout reports whether Options.SendTimeout applies to the stream. It applies to responses that pin
 // memory which others need, and that clients normally read immediately. A watch client may read at its own
 // pace.
-func (x *stream) holdsMemory() bool {
-	return x.head.web || x.final != nil && x.isUnary() || slices.Contains(x.c.s.o.TimedStreams, x.head.method.name)
+func (x *stream) hasSendTimeout() bool {
+	return x.reqHeader.isHTTP || x.finalStatus != nil && x.isUnary() || slices.Contains(x.c.s.opts.SendTimeoutStreams, x.reqHeader.method.name)
 }
 
 // armSendTimeout starts the timer that resets streams whose client has stopped reading.
-func (c *conn) watchUntaken() {
-	if c.untaken == nil {
-		c.untaken = time.AfterFunc(c.s.o.UntakenTime, c.checkUntaken)
+func (c *conn) armSendTimeout() {
+	if c.sendTimer == nil {
+		c.sendTimer = time.AfterFunc(c.s.opts.SendTimeout, c.resetStalledResponses)
 	}
 }
 
-func (c *conn) checkUntaken() {
+func (c *conn) resetStalledResponses() {
 	c.mu.Lock()
-	now, longest := time.Since(c.begin), time.Duration(-1)
+	now, longest := time.Since(c.createdAt), time.Duration(-1)
 	var stuck []*stream
 	for _, x := range c.parked {
-		if !x.holdsMemory() {
+		if !x.hasSendTimeout() {
 			continue
 		}
-		if idle := now - x.tookAt; idle < c.s.o.UntakenTime {
+		if idle := now - x.lastProgress; idle < c.s.opts.SendTimeout {
 			longest = max(longest, idle)
 		} else {
 			stuck = append(stuck, x)
@@ -66,12 +66,12 @@ func (c *conn) checkUntaken() {
 	for _, x := range stuck {
 		c.resetCall(x, http2.ErrCodeInternal) // not retryable, because a write may have taken effect
 	}
-	if c.untaken = nil; longest >= 0 {
-		c.untaken = time.AfterFunc(c.s.o.UntakenTime-longest, c.checkUntaken)
+	if c.sendTimer = nil; longest >= 0 {
+		c.sendTimer = time.AfterFunc(c.s.opts.SendTimeout-longest, c.resetStalledResponses)
 	}
 	if len(stuck) > 0 {
 		c.admitWaiting()
-		c.writeSoon()
+		c.scheduleWrite()
 	}
 	c.mu.Unlock()
 	for _, x := range stuck {

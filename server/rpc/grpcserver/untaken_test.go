@@ -14,17 +14,17 @@ import (
 
 // An RPC is reset if its client stops reading the response. A slow client is not affected, and neither are
 // other RPCs on the connection.
-func TestUntakenAnswersEnd(t *testing.T) {
+func TestSendTimeout(t *testing.T) {
 	for _, slow := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) { testUntakenAnswer(t, slow) })
+		synctest.Test(t, func(t *testing.T) { testSendTimeout(t, slow) })
 	}
 }
 
-func testUntakenAnswer(t *testing.T, slow bool) {
+func testSendTimeout(t *testing.T, slow bool) {
 	const size, window, part, limit = 48 << 10, 1 << 10, 16 << 10, 3 * time.Second
 	o := options()
-	o.UntakenTime = limit
-	r := &running{server: NewServer(o)}
+	o.SendTimeout = limit
+	r := &testServer{server: NewServer(o)}
 	registerEcho(r, newEcho())
 	l := bufconn.Listen(1 << 20)   // with real sockets, the test's clock would not advance
 	go func() { _ = r.Serve(l) }() // Stop ends it
@@ -66,14 +66,14 @@ func (c *conn) unsentBytes() (n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, x := range c.streams {
-		n += x.unsentLen
+		n += x.unsentBytes
 	}
 	return n
 }
 
 // A client that sends but never reads is disconnected, because the replies to it take memory.
-func TestOnlySendingClientEnds(t *testing.T) {
-	r := startWith(t, func(o *Options) { o.UntakenTime = 300 * time.Millisecond })
+func TestClientThatNeverReadsIsDisconnected(t *testing.T) {
+	r := startWith(t, func(o *Options) { o.SendTimeout = 300 * time.Millisecond })
 	w := dialRaw(t, r.addr)
 	c := r.onlyConn(t)
 	w.must(w.nc.SetDeadline(time.Now().Add(waitLimit)))
@@ -86,10 +86,10 @@ func TestOnlySendingClientEnds(t *testing.T) {
 
 // A client may always leave a few small responses unread. Beyond that, if all clients together exceed the
 // limit, it must read them before its next RPC starts.
-func TestSmallAnswersHaveALimitTogether(t *testing.T) {
+func TestUnreservedResponseLimit(t *testing.T) {
 	const size = 8 << 10
-	const calls = 2 * fewAnswerBytes / size
-	r := startWith(t, func(o *Options) { o.UnreadBytes = fewAnswerBytes * 3 / 2 })
+	const calls = 2 * unreservedAllowanceBytes / size
+	r := startWith(t, func(o *Options) { o.MaxUnreservedBytes = unreservedAllowanceBytes * 3 / 2 })
 	clients := []*rawClient{dialRaw(t, r.addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0}), dialRaw(t, r.addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})}
 	blocked := 0
 	for _, w := range clients {
@@ -101,7 +101,7 @@ func TestSmallAnswersHaveALimitTogether(t *testing.T) {
 		}
 	}
 	s := r.server.(*Server)
-	if n := s.unreservedBytes.Load(); n < fewAnswerBytes*3/2 || n > fewAnswerBytes*5/2+2*size {
+	if n := s.unreservedBytes.Load(); n < unreservedAllowanceBytes*3/2 || n > unreservedAllowanceBytes*5/2+2*size {
 		t.Errorf("%d bytes wait", n)
 	}
 	w := clients[0]

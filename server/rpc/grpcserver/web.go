@@ -22,22 +22,22 @@ import (
 const maxBufferedBytes = 4 << 10
 
 // serveHTTP passes a request that is not gRPC to the HTTP handler.
-func (x *stream) serveWeb() {
-	w := &webResponse{x: x, header: http.Header{}}
+func (x *stream) serveHTTP() {
+	w := &httpResponseWriter{x: x, header: http.Header{}}
 	defer func() {
 		if p := recover(); p != nil {
 			if err, ok := p.(error); !ok || !errors.Is(err, http.ErrAbortHandler) {
-				x.c.s.webLog.Printf("http2: panic serving %s: %v\n%s", w.path, p, debug.Stack())
+				x.c.s.httpLog.Printf("http2: panic serving %s: %v\n%s", w.path, p, debug.Stack())
 			}
 			x.resetAfterPanic()
 		}
 	}()
-	r, err := x.webRequest()
+	r, err := x.newHTTPRequest()
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 	} else {
 		w.path, w.isHead = r.URL.Path, r.Method == http.MethodHead
-		x.c.s.web.ServeHTTP(w, r)
+		x.c.s.httpHandler.ServeHTTP(w, r)
 	}
 	w.end()
 }
@@ -50,13 +50,13 @@ func (x *stream) resetAfterPanic() {
 	if x.handlerReturned(); !x.closed {
 		c.resetCall(x, http2.ErrCodeInternal)
 	}
-	c.writeSoon()
+	c.scheduleWrite()
 }
 
 // newHTTPRequest builds the http.Request for the HTTP handler.
-func (x *stream) webRequest() (*http.Request, error) {
-	r := (&http.Request{Proto: "HTTP/2.0", ProtoMajor: 2, Header: http.Header{}, ContentLength: x.head.length}).WithContext(x.ctx)
-	for _, f := range x.head.fields {
+func (x *stream) newHTTPRequest() (*http.Request, error) {
+	r := (&http.Request{Proto: "HTTP/2.0", ProtoMajor: 2, Header: http.Header{}, ContentLength: x.reqHeader.contentLength}).WithContext(x.ctx)
+	for _, f := range x.reqHeader.fields {
 		switch f.Name {
 		case ":method":
 			r.Method = f.Value
@@ -90,7 +90,7 @@ func (x *stream) webRequest() (*http.Request, error) {
 	}
 	r.Body = http.NoBody
 	if !x.requestEnded() {
-		r.Body = &webBody{x: x}
+		r.Body = &httpRequestBody{x: x}
 	}
 	return r, nil
 }
@@ -98,16 +98,16 @@ func (x *stream) webRequest() (*http.Request, error) {
 func (x *stream) requestEnded() bool {
 	x.c.mu.Lock()
 	defer x.c.mu.Unlock()
-	return x.inbox.ended && len(x.inbox.messages) == 0
+	return x.recvBuf.ended && len(x.recvBuf.messages) == 0
 }
 
 // httpRequestBody reads the body of a plain HTTP request from its stream.
-type webBody struct {
+type httpRequestBody struct {
 	x    *stream
 	rest []byte
 }
 
-func (b *webBody) Read(p []byte) (int, error) {
+func (b *httpRequestBody) Read(p []byte) (int, error) {
 	for len(b.rest) == 0 {
 		m, err := b.x.receive()
 		if err != nil {
@@ -120,10 +120,10 @@ func (b *webBody) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func (*webBody) Close() error { return nil }
+func (*httpRequestBody) Close() error { return nil }
 
 // httpResponseWriter implements http.ResponseWriter and http.Flusher on a stream.
-type webResponse struct {
+type httpResponseWriter struct {
 	x           *stream
 	path        string
 	isHead      bool
@@ -133,15 +133,15 @@ type webResponse struct {
 	buffered    []byte
 }
 
-func (w *webResponse) Header() http.Header { return w.header }
+func (w *httpResponseWriter) Header() http.Header { return w.header }
 
-func (w *webResponse) WriteHeader(status int) {
+func (w *httpResponseWriter) WriteHeader(status int) {
 	if w.status == 0 && status >= http.StatusOK { // informational responses (1xx) are not sent
 		w.status = status
 	}
 }
 
-func (w *webResponse) Write(b []byte) (int, error) {
+func (w *httpResponseWriter) Write(b []byte) (int, error) {
 	w.WriteHeader(http.StatusOK)
 	if w.status == http.StatusNoContent || w.status == http.StatusNotModified {
 		return 0, http.ErrBodyNotAllowed
@@ -158,13 +158,13 @@ func (w *webResponse) Write(b []byte) (int, error) {
 }
 
 // Flush implements http.Flusher.
-func (w *webResponse) Flush() {
-	w.begin()
+func (w *httpResponseWriter) Flush() {
+	w.sendHeaders()
 	_ = w.send(w.buffered) // after an error, the next write fails as well
 	w.buffered = nil
 }
 
-func (w *webResponse) begin() {
+func (w *httpResponseWriter) sendHeaders() {
 	if w.headersSent {
 		return
 	}
@@ -180,20 +180,20 @@ func (w *webResponse) begin() {
 		return
 	}
 	if strings.EqualFold(w.header.Get("Connection"), "close") { // as in net/http
-		c.leave()
+		c.sendFinalGoAway()
 	}
-	w.x.headersSent, c.alive.sentSincePing = true, true
-	out := c.outBuffer()
-	*c.out = appendHeaders(out, c.fields.webHeaders(w.status, w.header), c.peer.maxFrame, 0, w.x.id)
-	c.writeSoon()
+	w.x.headersSent, c.keepalive.sentSincePing = true, true
+	out := c.writeBuffer()
+	*c.writeBuf = appendHeaders(out, c.headerEncoder.httpHeaders(w.status, w.header), c.peer.maxFrame, 0, w.x.id)
+	c.scheduleWrite()
 }
 
-func (w *webResponse) send(b []byte) error {
+func (w *httpResponseWriter) send(b []byte) error {
 	if w.isHead {
 		return nil
 	}
-	for piece := range slices.Chunk(b, unsentBytes) { // send applies backpressure after each chunk
-		if err := w.x.send(mem.BufferSlice{mem.SliceBuffer(slices.Clone(piece))}); err != nil {
+	for chunk := range slices.Chunk(b, maxUnsentBytes) { // send applies backpressure after each chunk
+		if err := w.x.send(mem.BufferSlice{mem.SliceBuffer(slices.Clone(chunk))}); err != nil {
 			return err
 		}
 	}
@@ -201,7 +201,7 @@ func (w *webResponse) send(b []byte) error {
 }
 
 // end sends the rest of the response.
-func (w *webResponse) end() {
+func (w *httpResponseWriter) end() {
 	hasBody := w.status != http.StatusNoContent && w.status != http.StatusNotModified && (!w.isHead || len(w.buffered) > 0)
 	if !w.headersSent && w.header.Get("Content-Length") == "" && hasBody {
 		w.header.Set("Content-Length", strconv.Itoa(len(w.buffered)))
@@ -211,19 +211,19 @@ func (w *webResponse) end() {
 }
 
 // finishHTTP closes the stream after the last byte of an HTTP response.
-func (x *stream) finishWeb() {
+func (x *stream) finishHTTP() {
 	c := x.c
-	*c.out = appendFrame(c.outBuffer(), 0, http2.FrameData, http2.FlagDataEndStream, x.id)
-	if !x.inbox.ended {
-		c.reset(x.id, http2.ErrCodeNo)
+	*c.writeBuf = appendFrameHeader(c.writeBuffer(), 0, http2.FrameData, http2.FlagDataEndStream, x.id)
+	if !x.recvBuf.ended {
+		c.queueReset(x.id, http2.ErrCodeNo)
 	}
 	x.closed = true
 	x.updateUsage()
-	c.forget(x)
+	c.deleteStream(x)
 }
 
 // httpHeaders returns the header block of an HTTP response.
-func (f *fieldWriter) webHeaders(status int, header http.Header) []byte {
+func (f *headerEncoder) httpHeaders(status int, header http.Header) []byte {
 	f.reset()
 	f.write(":status", strconv.Itoa(status), false)
 	for _, name := range slices.Sorted(maps.Keys(header)) {
@@ -233,7 +233,7 @@ func (f *fieldWriter) webHeaders(status int, header http.Header) []byte {
 			continue
 		}
 		for _, v := range header[name] {
-			if isName(lower) && isText(v) {
+			if isValidFieldName(lower) && isValidFieldValue(v) {
 				f.write(lower, v, false)
 			}
 		}

@@ -84,7 +84,7 @@ func (w *rawClient) headers(id uint32, ends bool, changes ...string) {
 }
 
 // emptyMessage is a request without fields.
-var emptyMessage = make([]byte, prefixBytes)
+var emptyMessage = make([]byte, messagePrefixBytes)
 
 // readReply reads frames until the server ends a stream or the connection, and describes them.
 func (w *rawClient) readReply() string {
@@ -238,7 +238,7 @@ func TestClientWindowIsKept(t *testing.T) {
 	r := start(t, "transport")
 	w := dialRaw(t, r.addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 10}, http2.Setting{ID: http2.SettingHeaderTableSize, Val: 0})
 	request := append([]byte{0, 0, 0, 0, 23, 0x0a, 21}, "twenty-one bytes long"...) // a PutRequest with this key
-	binary.BigEndian.PutUint32(request[1:], uint32(len(request)-prefixBytes))
+	binary.BigEndian.PutUint32(request[1:], uint32(len(request)-messagePrefixBytes))
 	w.headers(1, false)
 	w.must(w.WriteData(1, true, request))
 	got := 0
@@ -305,7 +305,7 @@ func FuzzConnection(f *testing.F) {
 		s := kinds["transport"]().(*Server)
 		registerEcho(s, newEcho())
 		client, served := net.Pipe()
-		s.running.Go(func() { s.greet(served) })
+		s.running.Go(func() { s.serveConn(served) })
 		heard := make(chan struct{})
 		go func() {
 			defer close(heard)

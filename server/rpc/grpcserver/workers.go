@@ -7,7 +7,7 @@ const maxIdleWorkers = 1024
 
 // workerPool is a pool of goroutines. Without it, each RPC would spend 10% of its time growing a new stack. A
 // task goes to the most recently idle goroutine, whose stack is probably still in the CPU cache.
-type workers struct {
+type workerPool struct {
 	running sync.WaitGroup
 
 	mu     sync.Mutex
@@ -18,12 +18,12 @@ type workers struct {
 type task interface{ run() }
 
 // taskFunc adapts a function to the task interface.
-type function func()
+type taskFunc func()
 
-func (f function) run() { f() }
+func (f taskFunc) run() { f() }
 
 // submit starts a task immediately, on an idle goroutine or a new one.
-func (w *workers) do(t task) {
+func (w *workerPool) submit(t task) {
 	w.mu.Lock()
 	if last := len(w.idle) - 1; last >= 0 {
 		next := w.idle[last]
@@ -36,7 +36,7 @@ func (w *workers) do(t task) {
 	w.running.Go(func() { w.work(t) })
 }
 
-func (w *workers) work(t task) {
+func (w *workerPool) work(t task) {
 	next := make(chan task, 1)
 	for t != nil {
 		t.run()
@@ -49,7 +49,7 @@ func (w *workers) work(t task) {
 
 // becomeIdle registers a goroutine to receive its next task through next. It returns false if the goroutine
 // should exit.
-func (w *workers) becomeIdle(next chan task) bool {
+func (w *workerPool) becomeIdle(next chan task) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed || len(w.idle) == maxIdleWorkers {
@@ -60,7 +60,7 @@ func (w *workers) becomeIdle(next chan task) bool {
 }
 
 // close stops the idle goroutines and waits for the busy ones. No tasks may be submitted afterwards.
-func (w *workers) close() {
+func (w *workerPool) close() {
 	w.mu.Lock()
 	w.closed = true
 	for _, next := range w.idle {

@@ -46,32 +46,32 @@ type Options struct {
 	// EtcdVersion and Version are reported at /version.
 	EtcdVersion, Version string
 	// IsKeyspaceHost reports whether a host name routes to a keyspace. Guard accepts such names.
-	IsKeyspace func(host string) bool
-	Logger     *slog.Logger
+	IsKeyspaceHost func(host string) bool
+	Logger         *slog.Logger
 }
 
 // Endpoints serves the HTTP requests of one keyspace.
 type Endpoints struct {
-	o Options
+	opts Options
 	// healthy and unhealthy count the results of /health.
 	healthy, unhealthy atomic.Uint64
 }
 
 // New creates the endpoints of a keyspace.
-func New(o Options) *Endpoints { return &Endpoints{o: o} }
+func New(o Options) *Endpoints { return &Endpoints{opts: o} }
 
 // HTTPHandler serves /health, /livez, /readyz, /version, /metrics and /debug/vars on the client URLs.
 func (e *Endpoints) HTTPHandler() http.Handler {
 	mux := e.metricsMux()
-	mux.Handle("/version", get(e.serveVersion))
-	mux.Handle("/debug/vars", get(e.serveVars))
+	mux.Handle("/version", getOnly(e.serveVersion))
+	mux.Handle("/debug/vars", getOnly(e.serveVars))
 	return mux
 }
 
 // KeyspaceHandler is like HTTPHandler, but omits /debug/vars, which describes the process.
 func (e *Endpoints) KeyspaceHandler() http.Handler {
 	mux := e.metricsMux()
-	mux.Handle("/version", get(e.serveVersion))
+	mux.Handle("/version", getOnly(e.serveVersion))
 	return mux
 }
 
@@ -80,14 +80,14 @@ func (e *Endpoints) MetricsHandler() http.Handler { return e.metricsMux() }
 
 func (e *Endpoints) metricsMux() *http.ServeMux {
 	mux := http.NewServeMux()
-	mux.Handle("/health", get(e.serveHealth))
-	mux.Handle("/metrics", promhttp.InstrumentMetricHandler(e.o.Registry, promhttp.HandlerFor(e.o.Registry, promhttp.HandlerOpts{})))
-	e.mountChecks(mux)
+	mux.Handle("/health", getOnly(e.serveHealth))
+	mux.Handle("/metrics", promhttp.InstrumentMetricHandler(e.opts.Registry, promhttp.HandlerFor(e.opts.Registry, promhttp.HandlerOpts{})))
+	e.registerProbes(mux)
 	return mux
 }
 
 // getOnly rejects all methods except GET.
-func get(h http.HandlerFunc) http.Handler {
+func getOnly(h http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet {
 			w.Header().Set("Allow", http.MethodGet)
@@ -100,17 +100,17 @@ func get(h http.HandlerFunc) http.Handler {
 
 // serveVersion responds with etcd's version fields in the body and MetaStore's version in a header.
 func (e *Endpoints) serveVersion(w http.ResponseWriter, _ *http.Request) {
-	cluster := e.o.Member.Keyspace().ClusterVersion()
+	cluster := e.opts.Member.Keyspace().ClusterVersion()
 	storage := etcdsnap.StorageVersionOf(cluster)
 	if cluster == "" {
 		cluster = "not_decided"
 	}
-	w.Header().Set("X-MetaStore-Version", e.o.Version)
+	w.Header().Set("X-MetaStore-Version", e.opts.Version)
 	writeJSON(w, http.StatusOK, struct {
 		Server  string `json:"etcdserver"`
 		Cluster string `json:"etcdcluster"`
 		Storage string `json:"storage"`
-	}{e.o.EtcdVersion, cluster, storage})
+	}{e.opts.EtcdVersion, cluster, storage})
 }
 
 func writeJSON(w http.ResponseWriter, code int, v any) {
@@ -129,8 +129,8 @@ const PathDowngrade = "/downgrade/enabled"
 
 // DowngradeHandler serves PathDowngrade. It responds with "true" or "false" after a linearizable read.
 func (e *Endpoints) DowngradeHandler() http.Handler {
-	return get(func(w http.ResponseWriter, r *http.Request) {
-		m := e.o.Member
+	return getOnly(func(w http.ResponseWriter, r *http.Request) {
+		m := e.opts.Member
 		w.Header().Set("X-Etcd-Cluster-ID", strconv.FormatUint(m.Status().ClusterID, 16))
 		if err := m.ReadBarrier(r.Context()); err != nil {
 			http.Error(w, "failed linearized read: "+err.Error(), http.StatusInternalServerError)

@@ -45,12 +45,12 @@ func newEndpoints(t *testing.T) (*Endpoints, *testMember) {
 	}
 	return New(Options{
 		Member: m, Registry: registry, Checks: checks, Logger: slog.New(slog.DiscardHandler),
-		IsKeyspace: func(string) bool { return false },
+		IsKeyspaceHost: func(string) bool { return false },
 	}), m
 }
 
 // doRequest returns a handler's response to a request.
-func ask(h http.Handler, method, target string, header map[string]string) *httptest.ResponseRecorder {
+func doRequest(h http.Handler, method, target string, header map[string]string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(method, target, nil)
 	for k, v := range header {
 		if k == "Host" {
@@ -84,7 +84,7 @@ func TestGuard(t *testing.T) {
 		{"a browser asks first", GuardOptions{CORS: []string{"http://a.test:80"}}, "OPTIONS", "http://x/v3/kv/range", map[string]string{"Origin": "http://a.test:80"}, 200, "http://a.test:80"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := ask(e.Guard(e.HTTPHandler(), c.o), c.method, c.target, c.header)
+			w := doRequest(e.Guard(e.HTTPHandler(), c.o), c.method, c.target, c.header)
 			if w.Code != c.status || w.Header().Get("Access-Control-Allow-Origin") != c.origin {
 				t.Errorf("status %d, origin %q; want %d, %q", w.Code, w.Header().Get("Access-Control-Allow-Origin"), c.status, c.origin)
 			}
@@ -100,7 +100,7 @@ func TestDebugVars(t *testing.T) {
 		Limit  uint64         `json:"file_descriptor_limit"`
 		Memory map[string]any `json:"memstats"`
 	}
-	w := ask(e.HTTPHandler(), "GET", "/debug/vars", nil)
+	w := doRequest(e.HTTPHandler(), "GET", "/debug/vars", nil)
 	if err := json.Unmarshal(w.Body.Bytes(), &vars); err != nil {
 		t.Fatalf("%v in %s", err, w.Body)
 	}
@@ -117,7 +117,7 @@ func TestMetricsHandler(t *testing.T) {
 		"/metrics": 200, "/health": 200, "/livez": 200, "/readyz": 200, "/readyz/non_learner": 200,
 		"/version": 404, "/debug/vars": 404, "/v3/kv/range": 404,
 	} {
-		if w := ask(e.MetricsHandler(), "GET", path, nil); w.Code != status {
+		if w := doRequest(e.MetricsHandler(), "GET", path, nil); w.Code != status {
 			t.Errorf("%s: %d, want %d", path, w.Code, status)
 		}
 	}
@@ -126,10 +126,10 @@ func TestMetricsHandler(t *testing.T) {
 func TestCheckMetrics(t *testing.T) {
 	e, m := newEndpoints(t)
 	h := e.HTTPHandler()
-	ask(h, "GET", "/readyz", nil)
+	doRequest(h, "GET", "/readyz", nil)
 	m.status.Learner = true
-	ask(h, "GET", "/readyz", nil)
-	text := ask(h, "GET", "/metrics", nil).Body.String()
+	doRequest(h, "GET", "/readyz", nil)
+	text := doRequest(h, "GET", "/metrics", nil).Body.String()
 	for _, line := range []string{
 		`etcd_server_healthcheck{name="non_learner",type="readyz"} 0`,
 		`etcd_server_healthcheck{name="data_corruption",type="readyz"} 1`,

@@ -51,10 +51,10 @@ type Target struct {
 	Keyspace uint32
 	// CheckClient returns an error if the keyspace does not trust the client's certificate. If it is nil, all
 	// clients are accepted.
-	Check func(*tls.ConnectionState) error
+	CheckClient func(*tls.ConnectionState) error
 	// IgnoresCommonName reports whether the client could expect to be authenticated by its certificate's
 	// common name, which the gateway does not forward.
-	IgnoresName func(*tls.ConnectionState) bool
+	IgnoresCommonName func(*tls.ConnectionState) bool
 }
 
 // NewGateway creates a gateway to the gRPC services of g. ServeHTTP serves defaultTarget, and response memory
@@ -64,14 +64,14 @@ func NewGateway(g interface{ Serve(net.Listener) error }, defaultTarget Target, 
 	conn, err := grpc.NewClient("passthrough:///gateway",
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return lis.DialContext(ctx) }),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithUnaryInterceptor(passUnary), grpc.WithStreamInterceptor(passStream),
+		grpc.WithUnaryInterceptor(unaryClientInterceptor), grpc.WithStreamInterceptor(streamClientInterceptor),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)))
 	if err != nil {
 		return nil, fmt.Errorf("connect the gateway to the gRPC services: %w", err)
 	}
 	mux := newGatewayMux()
 	w := &Gateway{
-		defaultTarget: defaultTarget, responses: responses, http: overWebsockets(checkAnswers(mux), l),
+		defaultTarget: defaultTarget, responses: responses, http: withWebSockets(guardResponses(mux), l),
 		lis: lis, conn: conn, done: make(chan struct{}),
 	}
 	for _, register := range []func(context.Context, *runtime.ServeMux, *grpc.ClientConn) error{
@@ -104,7 +104,7 @@ func newGatewayMux() *runtime.ServeMux {
 
 // withWebSockets also makes streaming RPCs available over WebSockets. Each message is one JSON document, and
 // may be as large as the services allow.
-func overWebsockets(h http.Handler, l *slog.Logger) http.Handler {
+func withWebSockets(h http.Handler, l *slog.Logger) http.Handler {
 	return wsproxy.WebsocketProxy(h,
 		wsproxy.WithRequestMutator(func(_, out *http.Request) *http.Request {
 			out.Method = http.MethodPost // the WebSocket handshake is a GET, but the gateway expects POST
@@ -116,15 +116,15 @@ func overWebsockets(h http.Handler, l *slog.Logger) http.Handler {
 
 // guardResponses aborts a response if the client stops reading it, or if the keyspace no longer trusts the
 // client.
-func checkAnswers(next http.Handler) http.Handler {
+func guardResponses(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(to http.ResponseWriter, r *http.Request) {
-		timed := newTimedWriter(to, untakenTime)
-		defer timed.end()
+		timed := newDeadlineWriter(to, sendTimeout)
+		defer timed.clearDeadline()
 		w := http.ResponseWriter(timed)
-		if p, _ := r.Context().Value(passedKey{}).(passed); p.check != nil {
+		if p, _ := r.Context().Value(requestInfoKey{}).(requestInfo); p.checkClient != nil {
 			ctx, cancel := context.WithCancel(r.Context())
 			defer cancel()
-			w, r = &checkedWriter{ResponseWriter: w, check: p.check, cancel: cancel}, r.WithContext(ctx)
+			w, r = &certCheckingWriter{ResponseWriter: w, check: p.checkClient, cancel: cancel}, r.WithContext(ctx)
 		}
 		next.ServeHTTP(w, r)
 	})
@@ -138,36 +138,36 @@ func (w websocketLog) Warnln(v ...any) { w.l.Warn("websocket", "error", fmt.Spri
 func (w websocketLog) Debugln(...any) {}
 
 // requestInfo holds the properties of an HTTP request that its gRPC call would otherwise lose.
-type passed struct {
+type requestInfo struct {
 	host   string // see Target
 	secure bool   // the request arrived over TLS
 	// checkClient returns an error once the keyspace no longer trusts the client. If it is nil, all clients
 	// are accepted.
-	check func() error
+	checkClient func() error
 	// reservation holds the memory for the JSON response.
-	answer *budget.Reservation
+	reservation *budget.Reservation
 	// maxReservationBytes is the most that reservation can hold.
-	largestBytes int64
+	maxReservationBytes int64
 }
 
-type passedKey struct{}
+type requestInfoKey struct{}
 
 // headerSecure tells the services that the request reached the gateway over TLS.
 const headerSecure = "metastore-secure"
 
 // errNoRequestInfo rejects a call whose context has no requestInfo. Such a call would wrongly reach the
 // default keyspace.
-var errNotPassed = status.Error(codes.Internal, "the gateway cannot determine the keyspace of the request")
+var errNoRequestInfo = status.Error(codes.Internal, "the gateway cannot determine the keyspace of the request")
 
 // forwardRequestInfo rechecks the client and sets the request's host name as the :authority of the gRPC call,
 // by which the services select the keyspace.
-func pass(ctx context.Context, opts []grpc.CallOption) (context.Context, []grpc.CallOption, error) {
-	p, ok := ctx.Value(passedKey{}).(passed)
+func forwardRequestInfo(ctx context.Context, opts []grpc.CallOption) (context.Context, []grpc.CallOption, error) {
+	p, ok := ctx.Value(requestInfoKey{}).(requestInfo)
 	if !ok {
-		return ctx, nil, errNotPassed
+		return ctx, nil, errNoRequestInfo
 	}
-	if p.check != nil { // the body may have arrived long after the headers
-		if err := p.check(); err != nil {
+	if p.checkClient != nil { // the body may have arrived long after the headers
+		if err := p.checkClient(); err != nil {
 			return ctx, nil, err
 		}
 	}
@@ -180,8 +180,8 @@ func pass(ctx context.Context, opts []grpc.CallOption) (context.Context, []grpc.
 	return ctx, append(opts, grpc.CallAuthority(p.host)), nil
 }
 
-func passUnary(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	ctx, opts, err := pass(ctx, opts)
+func unaryClientInterceptor(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	ctx, opts, err := forwardRequestInfo(ctx, opts)
 	if err != nil {
 		return err
 	}
@@ -189,8 +189,8 @@ func passUnary(ctx context.Context, method string, req, reply any, conn *grpc.Cl
 		return err
 	}
 	// A response that exceeds the largest reservation is still sent.
-	p := ctx.Value(passedKey{}).(passed)
-	err = p.answer.Grow(int(min(jsonCopies*int64(proto.Size(reply.(proto.Message))), p.largestBytes)))
+	p := ctx.Value(requestInfoKey{}).(requestInfo)
+	err = p.reservation.Grow(int(min(jsonMemoryFactor*int64(proto.Size(reply.(proto.Message))), p.maxReservationBytes)))
 	if err == nil || method != pb.KV_Range_FullMethodName {
 		return nil // a write may have taken effect, so the client must get its response
 	}
@@ -202,10 +202,10 @@ func passUnary(ctx context.Context, method string, req, reply any, conn *grpc.Cl
 
 // jsonMemoryFactor is the memory needed to send a response as JSON, as a multiple of its protobuf size.
 // Base64 adds a third, and the text is copied.
-const jsonCopies = 4
+const jsonMemoryFactor = 4
 
-func passStream(ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string, next grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	ctx, opts, err := pass(ctx, opts)
+func streamClientInterceptor(ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string, next grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	ctx, opts, err := forwardRequestInfo(ctx, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -228,19 +228,19 @@ const gatewayNetwork = "bufconn"
 func (w *Gateway) ServeHTTP(rw http.ResponseWriter, r *http.Request) { w.Serve(rw, r, w.defaultTarget) }
 
 // Serve serves a request for the given keyspace.
-func (w *Gateway) Serve(rw http.ResponseWriter, r *http.Request, to Target) {
-	answer := w.responses.ReservationOf(r.Context(), r.RemoteAddr)
-	answer.In(to.Keyspace)
-	defer answer.Release()
-	p := passed{host: to.Host, secure: r.TLS != nil, answer: &answer, largestBytes: w.responses.LargestBytes()}
-	if client := r.TLS; to.Check != nil {
-		p.check = func() error { return to.Check(client) }
+func (w *Gateway) Serve(rw http.ResponseWriter, r *http.Request, target Target) {
+	reservation := w.responses.NewReservationForConn(r.Context(), r.RemoteAddr)
+	reservation.SetKeyspace(target.Keyspace)
+	defer reservation.Release()
+	p := requestInfo{host: target.Host, secure: r.TLS != nil, reservation: &reservation, maxReservationBytes: w.responses.MaxReservationBytes()}
+	if client := r.TLS; target.CheckClient != nil {
+		p.checkClient = func() error { return target.CheckClient(client) }
 	}
-	r = r.WithContext(context.WithValue(r.Context(), passedKey{}, p))
+	r = r.WithContext(context.WithValue(r.Context(), requestInfoKey{}, p))
 	if rest, ok := strings.CutPrefix(r.URL.Path, "/v3beta/"); ok {
 		r.URL.Path = "/v3/" + rest
 	}
-	if to.IgnoresName(r.TLS) {
+	if target.IgnoresCommonName(r.TLS) {
 		http.Error(rw, "CommonName of client sending a request against gateway will be ignored and not used as expected", http.StatusBadRequest)
 		return
 	}

@@ -21,8 +21,8 @@ type GuardOptions struct {
 func (e *Endpoints) Guard(next http.Handler, o GuardOptions) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS == nil {
-			if host := httputil.GetHostname(r); !listed(o.HostWhitelist, host) && !e.o.IsKeyspace(host) {
-				e.o.Logger.Warn("rejecting HTTP request to prevent DNS rebinding attacks", "host", host)
+			if host := httputil.GetHostname(r); !isAllowed(o.HostWhitelist, host) && !e.opts.IsKeyspaceHost(host) {
+				e.opts.Logger.Warn("rejecting HTTP request to prevent DNS rebinding attacks", "host", host)
 				http.Error(w, rebindingText(host), http.StatusMisdirectedRequest)
 				return
 			}
@@ -41,17 +41,17 @@ func (e *Endpoints) Guard(next http.Handler, o GuardOptions) http.Handler {
 }
 
 // isAllowed reports whether a list contains the name or allows all names.
-func listed(list []string, name string) bool {
+func isAllowed(list []string, name string) bool {
 	return len(list) == 0 || slices.Contains(list, "*") || slices.Contains(list, name)
 }
 
 // allowedOrigin returns the value for Access-Control-Allow-Origin, or "" if the request's origin is not
 // allowed.
 func allowedOrigin(cors []string, r *http.Request) string {
-	if listed(cors, "*") {
+	if isAllowed(cors, "*") {
 		return "*"
 	}
-	if origin := r.Header.Get("Origin"); listed(cors, origin) {
+	if origin := r.Header.Get("Origin"); isAllowed(cors, origin) {
 		return origin
 	}
 	return ""

@@ -31,7 +31,7 @@ func (e *Endpoints) HealthChecks() (healthy, unhealthy uint64) {
 // than those that the request excludes.
 func (e *Endpoints) serveHealth(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
-	reason := e.findProblem(r.Context(), q["exclude"], q.Get("serializable") == "true")
+	reason := e.unhealthyReason(r.Context(), q["exclude"], q.Get("serializable") == "true")
 	body, err := json.Marshal(healthReport{strconv.FormatBool(reason == ""), reason})
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -39,7 +39,7 @@ func (e *Endpoints) serveHealth(w http.ResponseWriter, r *http.Request) {
 	}
 	if reason != "" {
 		e.unhealthy.Add(1)
-		e.o.Logger.Warn("/health error", "output", string(body), "status-code", http.StatusServiceUnavailable)
+		e.opts.Logger.Warn("/health error", "output", string(body), "status-code", http.StatusServiceUnavailable)
 		http.Error(w, string(body), http.StatusServiceUnavailable)
 		return
 	}
@@ -49,51 +49,55 @@ func (e *Endpoints) serveHealth(w http.ResponseWriter, r *http.Request) {
 }
 
 // unhealthyReason returns the first failed condition, or "" if the member is healthy.
-func (e *Endpoints) findProblem(ctx context.Context, exclude []string, serializable bool) string {
+func (e *Endpoints) unhealthyReason(ctx context.Context, exclude []string, serializable bool) string {
 	excluded := make(map[string]bool)
 	for _, name := range exclude {
 		excluded[name] = true
 	}
-	for _, a := range e.o.Member.Keyspace().Alarms() {
+	for _, a := range e.opts.Member.Keyspace().Alarms() {
 		if name := a.Alarm.String(); !excluded[name] {
 			return "ALARM " + name
 		}
 	}
-	if !serializable && e.o.Member.Status().Leader == 0 {
+	if !serializable && e.opts.Member.Status().Leader == 0 {
 		return "RAFT NO LEADER"
 	}
-	if err := e.o.Member.Probe(ctx, serializable); err != nil {
+	if err := e.opts.Member.Probe(ctx, serializable); err != nil {
 		return "RANGE ERROR:" + status.Convert(err).Message()
 	}
 	return ""
 }
 
 // healthCheck is a named check of /livez or /readyz, which is also served at its own subpath.
-type check struct {
+type healthCheck struct {
 	name string
 	run  func(context.Context) error
 }
 
-func (e *Endpoints) checkSerializable(ctx context.Context) error { return e.o.Member.Probe(ctx, true) }
-func (e *Endpoints) checkLinearizable(ctx context.Context) error { return e.o.Member.Probe(ctx, false) }
+func (e *Endpoints) checkSerializable(ctx context.Context) error {
+	return e.opts.Member.Probe(ctx, true)
+}
+func (e *Endpoints) checkLinearizable(ctx context.Context) error {
+	return e.opts.Member.Probe(ctx, false)
+}
 
 func (e *Endpoints) checkCorruption(context.Context) error {
-	if e.o.Member.Keyspace().HasAlarm(pb.AlarmType_CORRUPT) {
+	if e.opts.Member.Keyspace().HasAlarm(pb.AlarmType_CORRUPT) {
 		return errors.New("alarm activated: CORRUPT")
 	}
 	return nil
 }
 
 func (e *Endpoints) checkVoter(context.Context) error {
-	if e.o.Member.Status().Learner {
+	if e.opts.Member.Status().Learner {
 		return errors.New("not supported for learner")
 	}
 	return nil
 }
 
-func (e *Endpoints) mountChecks(mux *http.ServeMux) {
-	e.mount(mux, "livez", []check{{"serializable_read", e.checkSerializable}})
-	e.mount(mux, "readyz", []check{
+func (e *Endpoints) registerProbes(mux *http.ServeMux) {
+	e.registerChecks(mux, "livez", []healthCheck{{"serializable_read", e.checkSerializable}})
+	e.registerChecks(mux, "readyz", []healthCheck{
 		{"data_corruption", e.checkCorruption},
 		{"serializable_read", e.checkSerializable},
 		{"linearizable_read", e.checkLinearizable},
@@ -102,16 +106,16 @@ func (e *Endpoints) mountChecks(mux *http.ServeMux) {
 }
 
 // registerChecks serves all checks at /kind, and each of them at /kind/name.
-func (e *Endpoints) mount(mux *http.ServeMux, kind string, checks []check) {
+func (e *Endpoints) registerChecks(mux *http.ServeMux, kind string, checks []healthCheck) {
 	path := "/" + kind
-	mux.Handle(path, get(func(w http.ResponseWriter, r *http.Request) {
+	mux.Handle(path, getOnly(func(w http.ResponseWriter, r *http.Request) {
 		excluded := make(map[string]bool)
 		for _, name := range r.URL.Query()["exclude"] {
 			if name != "" {
 				excluded[name] = true
 			}
 		}
-		var wanted []check
+		var wanted []healthCheck
 		for _, c := range checks {
 			if !excluded[c.name] {
 				wanted = append(wanted, c)
@@ -119,23 +123,23 @@ func (e *Endpoints) mount(mux *http.ServeMux, kind string, checks []check) {
 			delete(excluded, c.name)
 		}
 		if len(excluded) > 0 {
-			e.o.Logger.Warn("some health checks cannot be excluded", "missing-health-checks", slices.Sorted(maps.Keys(excluded)))
+			e.opts.Logger.Warn("some health checks cannot be excluded", "missing-health-checks", slices.Sorted(maps.Keys(excluded)))
 		}
 		e.serveChecks(w, r, kind, wanted)
 	}))
 	for _, c := range checks {
-		mux.Handle(path+"/"+c.name, get(func(w http.ResponseWriter, r *http.Request) { e.serveChecks(w, r, kind, []check{c}) }))
+		mux.Handle(path+"/"+c.name, getOnly(func(w http.ResponseWriter, r *http.Request) { e.serveChecks(w, r, kind, []healthCheck{c}) }))
 	}
 }
 
 // serveChecks runs the checks. The response lists each result if a check failed or the request has the
 // verbose parameter.
-func (e *Endpoints) serveChecks(w http.ResponseWriter, r *http.Request, kind string, checks []check) {
+func (e *Endpoints) serveChecks(w http.ResponseWriter, r *http.Request, kind string, checks []healthCheck) {
 	var report strings.Builder
 	failed := false
 	for _, c := range checks {
 		err := c.run(r.Context())
-		e.o.Checks.record(kind, c.name, err == nil)
+		e.opts.Checks.record(kind, c.name, err == nil)
 		if err != nil {
 			failed = true
 			fmt.Fprintf(&report, "[-]%s failed: %s\n", c.name, status.Convert(err).Message())
@@ -144,7 +148,7 @@ func (e *Endpoints) serveChecks(w http.ResponseWriter, r *http.Request, kind str
 		}
 	}
 	if failed {
-		e.o.Logger.Warn("health check failed", "path", r.URL.Path, "reason", report.String(), "status-code", http.StatusServiceUnavailable)
+		e.opts.Logger.Warn("health check failed", "path", r.URL.Path, "reason", report.String(), "status-code", http.StatusServiceUnavailable)
 		http.Error(w, report.String(), http.StatusServiceUnavailable)
 		return
 	}

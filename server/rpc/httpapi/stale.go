@@ -14,7 +14,7 @@ import (
 // WriteError writes a gRPC status error as an HTTP response. It closes the connection if the client has to
 // reconnect.
 func WriteError(w http.ResponseWriter, err error) {
-	if errors.Is(err, access.ErrStale) {
+	if errors.Is(err, access.ErrReconnect) {
 		w.Header().Set("Connection", "close")
 	}
 	st := status.Convert(err)
@@ -22,33 +22,33 @@ func WriteError(w http.ResponseWriter, err error) {
 }
 
 // certCheckingWriter aborts a response once the keyspace no longer trusts the client's certificate.
-type checkedWriter struct {
+type certCheckingWriter struct {
 	http.ResponseWriter
-	check  func() error       // fails once the client is no longer trusted
-	cancel context.CancelFunc // cancels the request
-	begun  bool
+	check   func() error       // fails once the client is no longer trusted
+	cancel  context.CancelFunc // cancels the request
+	started bool
 }
 
-var errEnded = errors.New("response aborted: the client certificate is no longer trusted")
+var errResponseAborted = errors.New("response aborted: the client certificate is no longer trusted")
 
 // Write implements http.ResponseWriter.
-func (w *checkedWriter) Write(b []byte) (int, error) {
+func (w *certCheckingWriter) Write(b []byte) (int, error) {
 	if w.check() != nil {
-		if !w.begun {
-			WriteError(w.ResponseWriter, access.ErrStale)
+		if !w.started {
+			WriteError(w.ResponseWriter, access.ErrReconnect)
 		}
-		w.begun = true
+		w.started = true
 		w.cancel()
-		return 0, errEnded
+		return 0, errResponseAborted
 	}
-	w.begun = true
+	w.started = true
 	return w.ResponseWriter.Write(b)
 }
 
 // Flush implements http.Flusher.
-func (w *checkedWriter) Flush() {
+func (w *certCheckingWriter) Flush() {
 	if f, ok := w.ResponseWriter.(http.Flusher); ok {
-		w.begun = true
+		w.started = true
 		f.Flush()
 	}
 }

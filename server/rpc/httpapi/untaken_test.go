@@ -15,14 +15,14 @@ import (
 
 // A response is aborted if its client stops reading. A slow client gets all of it, and can reuse its
 // connection later.
-func TestUntakenAnswersEnd(t *testing.T) { synctest.Test(t, testUntakenAnswersEnd) }
+func TestUnreadResponsesTimeOut(t *testing.T) { synctest.Test(t, testUnreadResponsesTimeOut) }
 
-func testUntakenAnswersEnd(t *testing.T) {
+func testUnreadResponsesTimeOut(t *testing.T) {
 	const limit, size = 2 * time.Second, 32 << 20
 	written := make(chan error, 1)
 	server := &http.Server{Handler: http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
-		w := newTimedWriter(rw, limit)
-		defer w.end()
+		w := newDeadlineWriter(rw, limit)
+		defer w.clearDeadline()
 		var err error
 		if r.URL.Path == "/large" {
 			_, err = w.Write(make([]byte, size))
@@ -31,8 +31,8 @@ func testUntakenAnswersEnd(t *testing.T) {
 		}
 		written <- err
 	})}
-	l := bufconn.Listen(pieceBytes)     // with real sockets, the test's clock would not advance
-	go func() { _ = server.Serve(l) }() // Close ends it
+	l := bufconn.Listen(writeChunkBytes) // with real sockets, the test's clock would not advance
+	go func() { _ = server.Serve(l) }()  // Close ends it
 	defer server.Close()
 
 	idle, err := l.Dial()

@@ -40,7 +40,7 @@ type raftStatus struct {
 }
 
 func (e *Endpoints) raftStatus() raftStatus {
-	st := e.o.Member.Status()
+	st := e.opts.Member.Status()
 	hex := func(id uint64) string { return strconv.FormatUint(id, 16) }
 	name := "StateFollower"
 	if st.IsLeader() {

@@ -19,28 +19,28 @@ import (
 //   - A delete without an upper bound conflicts with nothing.
 
 // writeSet holds the keys that a list of operations puts and deletes, including in nested transactions.
-type touched struct {
+type writeSet struct {
 	puts map[string]struct{}
 	dels adt.IntervalTree
 }
 
 // allKeys is the interval that covers every key.
-var wholeSpace = adt.NewStringAffineInterval("\x00", "")
+var allKeys = adt.NewStringAffineInterval("\x00", "")
 
 // CheckDuplicateKeys rejects a transaction branch that puts a key twice, or both puts and deletes it.
-func CheckKeysOnce(ops []*pb.RequestOp) error {
+func CheckDuplicateKeys(ops []*pb.RequestOp) error {
 	if len(ops) == 0 || len(ops) == 1 && ops[0].GetRequestTxn() == nil { // fast path for most transactions
 		return nil
 	}
-	_, err := touchedBy(ops)
+	_, err := buildWriteSet(ops)
 	return err
 }
 
-func touchedBy(ops []*pb.RequestOp) (touched, error) {
-	t := touched{puts: make(map[string]struct{}), dels: adt.NewIntervalTree()}
+func buildWriteSet(ops []*pb.RequestOp) (writeSet, error) {
+	t := writeSet{puts: make(map[string]struct{}), dels: adt.NewIntervalTree()}
 	for _, op := range ops {
 		if d := op.GetRequestDeleteRange(); d != nil {
-			t.dels.Insert(deleted(d), struct{}{})
+			t.dels.Insert(deleteInterval(d), struct{}{})
 		}
 	}
 	for _, op := range ops {
@@ -60,12 +60,12 @@ func touchedBy(ops []*pb.RequestOp) (touched, error) {
 	return t, nil
 }
 
-func (t *touched) addTxn(r *pb.TxnRequest) error {
-	success, err := touchedBy(r.Success)
+func (t *writeSet) addTxn(r *pb.TxnRequest) error {
+	success, err := buildWriteSet(r.Success)
 	if err != nil {
 		return err
 	}
-	failure, err := touchedBy(r.Failure)
+	failure, err := buildWriteSet(r.Failure)
 	if err != nil {
 		return err
 	}
@@ -79,14 +79,14 @@ func (t *touched) addTxn(r *pb.TxnRequest) error {
 			return err
 		}
 	}
-	t.dels.Union(success.dels, wholeSpace)
-	t.dels.Union(failure.dels, wholeSpace)
+	t.dels.Union(success.dels, allKeys)
+	t.dels.Union(failure.dels, allKeys)
 	return nil
 }
 
 // addPut adds the key of a put. A duplicate is allowed if it comes from otherBranch of the same nested
 // transaction.
-func (t *touched) addPut(key string, otherBranch map[string]struct{}) error {
+func (t *writeSet) addPut(key string, otherBranch map[string]struct{}) error {
 	_, twice := t.puts[key]
 	_, exclusive := otherBranch[key]
 	if twice && !exclusive || t.dels.Intersects(adt.NewStringAffinePoint(key)) {
@@ -97,7 +97,7 @@ func (t *touched) addPut(key string, otherBranch map[string]struct{}) error {
 }
 
 // deleteInterval returns the key interval that a request deletes.
-func deleted(d *pb.DeleteRangeRequest) adt.Interval {
+func deleteInterval(d *pb.DeleteRangeRequest) adt.Interval {
 	if len(d.RangeEnd) == 0 {
 		return adt.NewStringAffinePoint(string(d.Key))
 	}

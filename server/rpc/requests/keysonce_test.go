@@ -23,7 +23,7 @@ func txnOp(success, failure []*pb.RequestOp) *pb.RequestOp {
 	return &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{Success: success, Failure: failure}}}
 }
 
-func TestKeysOnce(t *testing.T) {
+func TestCheckDuplicateKeys(t *testing.T) {
 	for _, tc := range []struct {
 		name string
 		ok   bool
@@ -47,7 +47,7 @@ func TestKeysOnce(t *testing.T) {
 		{"delete outside, put nested", false, ops(txnOp(ops(putOp("a")), nil), delOp("A", "b"))},
 		{"delete nested deep, put outside", false, ops(txnOp(nil, ops(txnOp(ops(delOp("a", "b")), nil))), putOp("a"))},
 	} {
-		err := CheckKeysOnce(tc.ops)
+		err := CheckDuplicateKeys(tc.ops)
 		if ok := err == nil; ok != tc.ok || (!ok && !errors.Is(err, rpctypes.ErrGRPCDuplicateKey)) {
 			t.Errorf("%s: %v", tc.name, err)
 		}

@@ -20,7 +20,7 @@ import (
 )
 
 // translations maps internal errors to the errors that clients receive. The first match wins.
-var wireErrors = []struct{ domain, wire error }{
+var translations = []struct{ domain, wire error }{
 	{state.ErrKeyNotFound, rpctypes.ErrGRPCKeyNotFound},
 	{state.ErrNoSpace, rpctypes.ErrGRPCNoSpace},
 	{state.ErrCorrupt, rpctypes.ErrGRPCCorrupt},
@@ -81,7 +81,7 @@ func ToGRPC(err error) error {
 		return status.FromContextError(err).Err()
 	case errors.Is(err, replica.ErrTimeout) && errors.Is(err, replica.ErrNoLeader):
 		return rpctypes.ErrGRPCTimeoutDueToLeaderFail
-	case errors.Is(err, state.ErrNoRoom), errors.Is(err, state.ErrNoAnswer), errors.Is(err, state.ErrNoCopySpace):
+	case errors.Is(err, state.ErrNoDefragmentSpace), errors.Is(err, state.ErrResponseUnavailable), errors.Is(err, state.ErrNoCopySpace):
 		return status.Error(codes.ResourceExhausted, err.Error())
 	case errors.Is(err, state.ErrKeyspaceNotFound):
 		return status.Error(codes.NotFound, state.ErrKeyspaceNotFound.Error())
@@ -94,7 +94,7 @@ func ToGRPC(err error) error {
 	case errors.Is(err, state.ErrMalformed), errors.Is(err, state.ErrKeyspaceName), errors.Is(err, state.ErrGroupNotFound):
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
-	for _, e := range wireErrors {
+	for _, e := range translations {
 		if errors.Is(err, e.domain) {
 			return e.wire
 		}

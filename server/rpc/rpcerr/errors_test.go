@@ -14,7 +14,7 @@ import (
 )
 
 func TestErrorTexts(t *testing.T) {
-	for _, e := range wireErrors {
+	for _, e := range translations {
 		got := ToGRPC(fmt.Errorf("somewhere: %w", e.domain))
 		if status.Code(got) == codes.OK || status.Convert(got).Message() != status.Convert(e.wire).Message() {
 			t.Errorf("%v became %v", e.domain, got)

@@ -33,7 +33,7 @@ func (e edit) commit() *State {
 func (e edit) putUser(u *authpb.User) {
 	name := string(u.Name)
 	e.users[name] = u
-	e.allowed[name] = permissionsOf(u, e.ranges)
+	e.allowed[name] = userPermissions(u, e.ranges)
 	putUser(e.b, e.prefix, u)
 }
 
@@ -45,10 +45,10 @@ func (e edit) deleteUser(name string) {
 
 func (e edit) putRole(r *authpb.Role) {
 	name := string(r.Name)
-	e.roles[name], e.ranges[name] = r, rangesOf(r)
+	e.roles[name], e.ranges[name] = r, newRoleRanges(r)
 	for user, u := range e.users {
 		if hasRole(u, name) {
-			e.allowed[user] = permissionsOf(u, e.ranges)
+			e.allowed[user] = userPermissions(u, e.ranges)
 		}
 	}
 	putRole(e.b, e.prefix, r)
@@ -59,7 +59,7 @@ func (e edit) deleteRole(name string) {
 	delete(e.roles, name)
 	delete(e.ranges, name)
 	e.b.Delete(engine.Meta, rowKey(e.prefix, rowRole, name))
-	for _, user := range names(e.users) {
+	for _, user := range sortedNames(e.users) {
 		if u := e.users[user]; hasRole(u, name) {
 			e.putUser(withRoles(u, without(u.Roles, name)))
 		}

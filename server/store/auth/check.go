@@ -24,12 +24,12 @@ func (a Account) name() string { return string(a.user.GetName()) }
 func (s *State) Account(name string) Account { return Account{s.users[name]} }
 
 // IsCurrent reports whether the account's user still exists with the same password.
-func (s *State) IsSame(a Account) bool {
+func (s *State) IsCurrent(a Account) bool {
 	if a.user == nil {
 		return false
 	}
-	now, ok := s.users[string(a.user.Name)]
-	return ok && bytes.Equal(now.Password, a.user.Password)
+	current, ok := s.users[string(a.user.Name)]
+	return ok && bytes.Equal(current.Password, a.user.Password)
 }
 
 // LeaseKeys returns the keys that are attached to a lease.
@@ -37,56 +37,56 @@ type LeaseKeys func(id int64) [][]byte
 
 // checkPermission verifies that the caller has a permission for the whole range. It returns ErrOldRevision if
 // users or roles have changed since the caller was authenticated.
-func (s *State) permit(by Identity, key, end []byte, need authpb.Permission_Type) error {
+func (s *State) checkPermission(caller Identity, key, end []byte, need authpb.Permission_Type) error {
 	switch {
 	case !s.enabled:
 		return nil
-	case by.Revision == 0:
+	case caller.Revision == 0:
 		return ErrUserEmpty
-	case by.Revision < s.revision:
+	case caller.Revision < s.revision:
 		return ErrOldRevision
 	}
-	u, ok := s.users[by.User]
+	u, ok := s.users[caller.User]
 	if !ok {
 		return ErrPermissionDenied
 	}
-	if hasRole(u, rootRole) || s.allowed[by.User].of(need).cover(spanOf(key, end)) {
+	if hasRole(u, rootRole) || s.allowed[caller.User].forType(need).cover(newSpan(key, end)) {
 		return nil
 	}
 	return ErrPermissionDenied
 }
 
 // CheckRead returns an error unless the caller may read the whole range.
-func (s *State) CheckRead(by Identity, key, end []byte) error {
-	return s.permit(by, key, end, authpb.Permission_READ)
+func (s *State) CheckRead(caller Identity, key, end []byte) error {
+	return s.checkPermission(caller, key, end, authpb.Permission_READ)
 }
 
 // CheckWrite returns an error unless the caller may write the whole range.
-func (s *State) CheckWrite(by Identity, key, end []byte) error {
-	return s.permit(by, key, end, authpb.Permission_WRITE)
+func (s *State) CheckWrite(caller Identity, key, end []byte) error {
+	return s.checkPermission(caller, key, end, authpb.Permission_WRITE)
 }
 
 // Unwritable returns, in order, the ranges in which CheckWrite denies every key. A nil range end is
 // unbounded.
-func (s *State) Unwritable(by Identity) iter.Seq2[[]byte, []byte] {
-	if s.CheckWrite(by, nil, []byte{0}) == nil {
-		return spans{{open: true}}.gaps
+func (s *State) Unwritable(caller Identity) iter.Seq2[[]byte, []byte] {
+	if s.CheckWrite(caller, nil, []byte{0}) == nil {
+		return spans{{unbounded: true}}.gaps
 	}
-	if _, known := s.users[by.User]; !known || by.Revision == 0 || by.Revision < s.revision {
+	if _, known := s.users[caller.User]; !known || caller.Revision == 0 || caller.Revision < s.revision {
 		return spans(nil).gaps
 	}
-	return s.allowed[by.User].of(authpb.Permission_WRITE).gaps
+	return s.allowed[caller.User].forType(authpb.Permission_WRITE).gaps
 }
 
 // CheckAdmin returns an error if authentication is enabled and the caller lacks the root role.
-func (s *State) CheckAdmin(by Identity) error {
+func (s *State) CheckAdmin(caller Identity) error {
 	if !s.enabled {
 		return nil
 	}
-	if by.User == "" {
+	if caller.User == "" {
 		return ErrUserEmpty
 	}
-	u, ok := s.users[by.User]
+	u, ok := s.users[caller.User]
 	if !ok {
 		return ErrUserNotFound
 	}
@@ -97,8 +97,8 @@ func (s *State) CheckAdmin(by Identity) error {
 }
 
 // CheckIdentified returns an error if authentication is enabled and the caller is unauthenticated.
-func (s *State) CheckKnown(by Identity) error {
-	if s.enabled && by == (Identity{}) {
+func (s *State) CheckIdentified(caller Identity) error {
+	if s.enabled && caller == (Identity{}) {
 		return ErrUserEmpty
 	}
 	return nil
@@ -106,8 +106,8 @@ func (s *State) CheckKnown(by Identity) error {
 
 // CheckRevision returns ErrOldRevision if users or roles have changed since the caller was authenticated.
 // Call it after a read, before sending the response.
-func (s *State) CheckFresh(by Identity) error {
-	if by.Revision != 0 && by.Revision != s.revision {
+func (s *State) CheckRevision(caller Identity) error {
+	if caller.Revision != 0 && caller.Revision != s.revision {
 		return ErrOldRevision
 	}
 	return nil
@@ -115,46 +115,46 @@ func (s *State) CheckFresh(by Identity) error {
 
 // CheckPut authorizes a put. If the put uses a lease, the caller must be allowed to write every key of that
 // lease, as for revoking it.
-func (s *State) CheckPut(by Identity, r *pb.PutRequest, keys LeaseKeys) error {
-	if err := s.CheckWrite(by, r.Key, nil); err != nil {
+func (s *State) CheckPut(caller Identity, r *pb.PutRequest, keys LeaseKeys) error {
+	if err := s.CheckWrite(caller, r.Key, nil); err != nil {
 		return err
 	}
-	if err := s.CheckLeaseWrite(by, r.Lease, keys); err != nil {
+	if err := s.CheckLeaseWrite(caller, r.Lease, keys); err != nil {
 		return err
 	}
 	if r.PrevKv {
-		return s.CheckRead(by, r.Key, nil)
+		return s.CheckRead(caller, r.Key, nil)
 	}
 	return nil
 }
 
 // CheckDelete authorizes a delete. If it returns the previous values, the caller also needs read permission.
-func (s *State) CheckDelete(by Identity, r *pb.DeleteRangeRequest) error {
-	if err := s.CheckWrite(by, r.Key, r.RangeEnd); err != nil {
+func (s *State) CheckDelete(caller Identity, r *pb.DeleteRangeRequest) error {
+	if err := s.CheckWrite(caller, r.Key, r.RangeEnd); err != nil {
 		return err
 	}
 	if r.PrevKv {
-		return s.CheckRead(by, r.Key, r.RangeEnd)
+		return s.CheckRead(caller, r.Key, r.RangeEnd)
 	}
 	return nil
 }
 
 // CheckLeaseWrite authorizes revoking or renewing a lease, which requires write permission for all its keys.
-func (s *State) CheckLeaseWrite(by Identity, id int64, keys LeaseKeys) error {
-	return s.checkLease(by, id, keys, authpb.Permission_WRITE)
+func (s *State) CheckLeaseWrite(caller Identity, id int64, keys LeaseKeys) error {
+	return s.checkLease(caller, id, keys, authpb.Permission_WRITE)
 }
 
 // CheckLeaseRead authorizes listing the keys of a lease, which requires read permission for all of them.
-func (s *State) CheckLeaseRead(by Identity, id int64, keys LeaseKeys) error {
-	return s.checkLease(by, id, keys, authpb.Permission_READ)
+func (s *State) CheckLeaseRead(caller Identity, id int64, keys LeaseKeys) error {
+	return s.checkLease(caller, id, keys, authpb.Permission_READ)
 }
 
-func (s *State) checkLease(by Identity, id int64, keys LeaseKeys, need authpb.Permission_Type) error {
-	if id == 0 || s.CheckAdmin(by) == nil {
+func (s *State) checkLease(caller Identity, id int64, keys LeaseKeys, need authpb.Permission_Type) error {
+	if id == 0 || s.CheckAdmin(caller) == nil {
 		return nil
 	}
 	for _, key := range keys(id) {
-		if err := s.permit(by, key, nil, need); err != nil {
+		if err := s.checkPermission(caller, key, nil, need); err != nil {
 			return err
 		}
 	}
@@ -162,19 +162,19 @@ func (s *State) checkLease(by Identity, id int64, keys LeaseKeys, need authpb.Pe
 }
 
 // CheckTxn authorizes all compares and the operations of both branches, including nested transactions.
-func (s *State) CheckTxn(by Identity, t *pb.TxnRequest, keys LeaseKeys) error {
+func (s *State) CheckTxn(caller Identity, t *pb.TxnRequest, keys LeaseKeys) error {
 	if !s.enabled {
 		return nil
 	}
-	keys = onlyOnce(keys)
+	keys = oncePerLease(keys)
 	for _, c := range t.Compare {
-		if err := s.CheckRead(by, c.Key, c.RangeEnd); err != nil {
+		if err := s.CheckRead(caller, c.Key, c.RangeEnd); err != nil {
 			return err
 		}
 	}
 	for _, ops := range [][]*pb.RequestOp{t.Success, t.Failure} {
 		for _, op := range ops {
-			if err := s.checkOp(by, op, keys); err != nil {
+			if err := s.checkOp(caller, op, keys); err != nil {
 				return err
 			}
 		}
@@ -184,7 +184,7 @@ func (s *State) CheckTxn(by Identity, t *pb.TxnRequest, keys LeaseKeys) error {
 
 // oncePerLease wraps keys so that it returns each lease's keys only on the first call. All puts of a
 // transaction need the same permission for them, and a lease may have very many.
-func onlyOnce(keys LeaseKeys) LeaseKeys {
+func oncePerLease(keys LeaseKeys) LeaseKeys {
 	var seen map[int64]bool // allocated lazily, because few transactions use a lease
 	return func(id int64) [][]byte {
 		if seen[id] {
@@ -198,16 +198,16 @@ func onlyOnce(keys LeaseKeys) LeaseKeys {
 	}
 }
 
-func (s *State) checkOp(by Identity, op *pb.RequestOp, keys LeaseKeys) error {
+func (s *State) checkOp(caller Identity, op *pb.RequestOp, keys LeaseKeys) error {
 	switch o := op.Request.(type) {
 	case *pb.RequestOp_RequestRange:
-		return s.CheckRead(by, o.RequestRange.GetKey(), o.RequestRange.GetRangeEnd())
+		return s.CheckRead(caller, o.RequestRange.GetKey(), o.RequestRange.GetRangeEnd())
 	case *pb.RequestOp_RequestPut:
-		return s.CheckPut(by, o.RequestPut, keys)
+		return s.CheckPut(caller, o.RequestPut, keys)
 	case *pb.RequestOp_RequestDeleteRange:
-		return s.CheckDelete(by, o.RequestDeleteRange)
+		return s.CheckDelete(caller, o.RequestDeleteRange)
 	case *pb.RequestOp_RequestTxn:
-		return s.CheckTxn(by, o.RequestTxn, keys)
+		return s.CheckTxn(caller, o.RequestTxn, keys)
 	}
 	return nil
 }

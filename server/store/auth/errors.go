@@ -33,7 +33,7 @@ var (
 )
 
 // commandErrors are the errors with which every member deterministically rejects a command.
-var results = []error{
+var commandErrors = []error{
 	ErrRootUserNotExist, ErrRootRoleNotExist, ErrUserAlreadyExist, ErrUserEmpty, ErrUserNotFound,
 	ErrRoleAlreadyExist, ErrRoleNotFound, ErrRoleEmpty, ErrPermissionNotGiven, ErrAuthFailed,
 	ErrNoPasswordUser, ErrPermissionDenied, ErrRoleNotGranted, ErrPermissionNotGranted,
@@ -42,8 +42,8 @@ var results = []error{
 
 // IsCommandError reports whether err is a deterministic rejection of a command. Any other error is a local
 // failure of this member.
-func IsResult(err error) bool {
-	for _, r := range results {
+func IsCommandError(err error) bool {
+	for _, r := range commandErrors {
 		if errors.Is(err, r) {
 			return true
 		}

@@ -18,8 +18,8 @@ import (
 type JWT struct {
 	method jwt.SigningMethod
 	// signingKey is nil if only the public key is configured.
-	sign, verify any
-	ttl          time.Duration
+	signingKey, verificationKey any
+	ttl                         time.Duration
 }
 
 // newJWT parses the options sign-method, priv-key, pub-key and ttl. The key options are file paths. Unknown
@@ -64,16 +64,16 @@ func readKey(file string) ([]byte, error) {
 func (j *JWT) setKeys(private, public []byte) error {
 	switch j.method.(type) {
 	case *jwt.SigningMethodRSA, *jwt.SigningMethodRSAPSS:
-		return setPair(j, private, public, jwt.ParseRSAPrivateKeyFromPEM, jwt.ParseRSAPublicKeyFromPEM)
+		return setKeyPair(j, private, public, jwt.ParseRSAPrivateKeyFromPEM, jwt.ParseRSAPublicKeyFromPEM)
 	case *jwt.SigningMethodECDSA:
-		return setPair(j, private, public, jwt.ParseECPrivateKeyFromPEM, jwt.ParseECPublicKeyFromPEM)
+		return setKeyPair(j, private, public, jwt.ParseECPrivateKeyFromPEM, jwt.ParseECPublicKeyFromPEM)
 	case *jwt.SigningMethodEd25519:
-		return setPair(j, private, public, parseEdPrivate, parseEdPublic)
+		return setKeyPair(j, private, public, parseEdPrivate, parseEdPublic)
 	case *jwt.SigningMethodHMAC:
 		if len(private) == 0 {
 			return ErrMissingKey
 		}
-		j.sign, j.verify = private, private
+		j.signingKey, j.verificationKey = private, private
 		return nil
 	}
 	return fmt.Errorf("unsupported signing method: %T", j.method)
@@ -109,26 +109,26 @@ type publicKey interface {
 }
 
 // setKeyPair sets the private key, the public key or both. If both are given, they must match.
-func setPair[K crypto.Signer, P publicKey](j *JWT, private, public []byte,
+func setKeyPair[K crypto.Signer, P publicKey](j *JWT, private, public []byte,
 	parsePrivate func([]byte) (K, error), parsePublic func([]byte) (P, error)) error {
 	if len(private) > 0 {
 		k, err := parsePrivate(private)
 		if err != nil {
 			return err
 		}
-		j.sign, j.verify = k, k.Public()
+		j.signingKey, j.verificationKey = k, k.Public()
 	}
 	if len(public) > 0 {
 		p, err := parsePublic(public)
 		if err != nil {
 			return err
 		}
-		if j.sign != nil && !p.Equal(j.verify) {
+		if j.signingKey != nil && !p.Equal(j.verificationKey) {
 			return ErrKeyMismatch
 		}
-		j.verify = p
+		j.verificationKey = p
 	}
-	if j.verify == nil {
+	if j.verificationKey == nil {
 		return ErrMissingKey
 	}
 	return nil
@@ -137,7 +137,7 @@ func setPair[K crypto.Signer, P publicKey](j *JWT, private, public []byte,
 // Sign returns a token for a user of a keyspace at an auth revision. All keyspaces share the signing key, so
 // the token carries a keyspace claim, except for the default keyspace, 0.
 func (j *JWT) Sign(user string, revision uint64, keyspace uint32, now time.Time) (string, error) {
-	if j.sign == nil {
+	if j.signingKey == nil {
 		return "", ErrVerifyOnly
 	}
 	claims := jwt.MapClaims{"username": user, "revision": revision, "exp": now.Add(j.ttl).Unix()}
@@ -145,7 +145,7 @@ func (j *JWT) Sign(user string, revision uint64, keyspace uint32, now time.Time)
 		claims["keyspace"] = keyspace
 	}
 	token := jwt.NewWithClaims(j.method, claims)
-	signed, err := token.SignedString(j.sign)
+	signed, err := token.SignedString(j.signingKey)
 	if err != nil {
 		return "", fmt.Errorf("sign token: %w", err)
 	}
@@ -160,7 +160,7 @@ func (j *JWT) Identify(token string, keyspace uint32, now time.Time) (Identity, 
 		if t.Method.Alg() != j.method.Alg() {
 			return nil, errors.New("unexpected signing method")
 		}
-		return j.verify, nil
+		return j.verificationKey, nil
 	})
 	if err != nil {
 		return Identity{}, ErrInvalidToken
@@ -169,8 +169,8 @@ func (j *JWT) Identify(token string, keyspace uint32, now time.Time) (Identity, 
 	if !ok {
 		return Identity{}, ErrInvalidToken
 	}
-	of, named := claims["keyspace"].(float64)
-	if named != (keyspace != 0) || uint32(of) != keyspace {
+	tokenKeyspace, hasKeyspace := claims["keyspace"].(float64)
+	if hasKeyspace != (keyspace != 0) || uint32(tokenKeyspace) != keyspace {
 		return Identity{}, ErrInvalidToken
 	}
 	user, ok := claims["username"].(string)

@@ -8,11 +8,11 @@ import (
 )
 
 // BcryptCost returns requested if it is a valid bcrypt cost, and bcrypt's default otherwise, as etcd does.
-func Cost(wanted int) int {
-	if wanted < bcrypt.MinCost || wanted > bcrypt.MaxCost {
+func BcryptCost(requested int) int {
+	if requested < bcrypt.MinCost || requested > bcrypt.MaxCost {
 		return bcrypt.DefaultCost
 	}
-	return wanted
+	return requested
 }
 
 // HashPassword returns the base64-encoded bcrypt hash of a password, the form used in requests. It is
@@ -27,14 +27,14 @@ func HashPassword(password string, cost int) (string, error) {
 
 // maxClientHashCost is the highest bcrypt cost accepted for a client-supplied hash. Verifying a password at
 // this cost takes about a second of CPU, and each increment doubles that.
-const maxForeignCost = 14
+const maxClientHashCost = 14
 
 // CheckHash rejects a password hash whose bcrypt cost exceeds both maxClientHashCost and this member's
 // configured cost.
-func CheckHash(user string, hash []byte, ownCost int) error {
-	most := max(ownCost, maxForeignCost)
-	if cost, err := bcrypt.Cost(hash); err == nil && cost > most { // an unparsable hash is harmless: no password matches it
-		return fmt.Errorf("the password hash of user %q has bcrypt cost %d; the maximum is %d", user, cost, most)
+func CheckHash(user string, hash []byte, configuredCost int) error {
+	maxCost := max(configuredCost, maxClientHashCost)
+	if cost, err := bcrypt.Cost(hash); err == nil && cost > maxCost { // an unparsable hash is harmless: no password matches it
+		return fmt.Errorf("the password hash of user %q has bcrypt cost %d; the maximum is %d", user, cost, maxCost)
 	}
 	return nil
 }

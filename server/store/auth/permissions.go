@@ -11,37 +11,37 @@ import (
 
 // span is the key range from <= key < to. If unbounded is set, to is ignored.
 type span struct {
-	from, to string
-	open     bool
+	from, to  string
+	unbounded bool
 }
 
 // newSpan converts a range in etcd's API convention: an empty end means a single key, and a single zero byte
 // means unbounded.
-func spanOf(key, end []byte) span {
+func newSpan(key, end []byte) span {
 	switch {
 	case len(end) == 0:
 		return span{from: string(key), to: string(key) + "\x00"}
-	case isOpen(end):
-		return span{from: string(key), open: true}
+	case isUnbounded(end):
+		return span{from: string(key), unbounded: true}
 	}
 	return span{from: string(key), to: string(end)}
 }
 
-func isOpen(end []byte) bool { return len(end) == 1 && end[0] == 0 }
+func isUnbounded(end []byte) bool { return len(end) == 1 && end[0] == 0 }
 
 // validRange reports whether a permission may be granted for the range.
 func validRange(key, end []byte) bool {
 	switch {
 	case len(key) == 0:
 		return false
-	case len(end) == 0, isOpen(end):
+	case len(end) == 0, isUnbounded(end):
 		return true
 	}
 	return bytes.Compare(key, end) < 0
 }
 
 // endsBefore reports whether s ends before o.
-func (s span) endsBefore(o span) bool { return !s.open && (o.open || s.to < o.to) }
+func (s span) endsBefore(o span) bool { return !s.unbounded && (o.unbounded || s.to < o.to) }
 
 // spans is a sorted list of spans that neither overlap nor touch. A range is therefore covered only if a
 // single element covers it.
@@ -52,16 +52,16 @@ func merge(list []span) spans {
 	slices.SortFunc(list, func(a, b span) int { return strings.Compare(a.from, b.from) })
 	var out spans
 	for _, s := range list {
-		if !s.open && s.from >= s.to {
+		if !s.unbounded && s.from >= s.to {
 			continue
 		}
 		last := len(out) - 1
-		if last < 0 || (!out[last].open && out[last].to < s.from) {
+		if last < 0 || (!out[last].unbounded && out[last].to < s.from) {
 			out = append(out, s)
 			continue
 		}
 		if out[last].endsBefore(s) {
-			out[last].to, out[last].open = s.to, s.open
+			out[last].to, out[last].unbounded = s.to, s.unbounded
 		}
 	}
 	return out
@@ -71,7 +71,7 @@ func merge(list []span) spans {
 // only the start has to be covered, as in etcd.
 func (list spans) cover(s span) bool {
 	i := sort.Search(len(list), func(i int) bool { return list[i].from > s.from }) - 1
-	if i < 0 || (!list[i].open && list[i].to <= s.from) {
+	if i < 0 || (!list[i].unbounded && list[i].to <= s.from) {
 		return false
 	}
 	return !list[i].endsBefore(s)
@@ -81,7 +81,7 @@ func (list spans) cover(s span) bool {
 func (list spans) gaps(yield func(from, to []byte) bool) {
 	from := ""
 	for _, s := range list {
-		if from < s.from && !yield([]byte(from), []byte(s.from)) || s.open {
+		if from < s.from && !yield([]byte(from), []byte(s.from)) || s.unbounded {
 			return
 		}
 		from = s.to
@@ -93,10 +93,10 @@ func (list spans) gaps(yield func(from, to []byte) bool) {
 type permissions struct {
 	read, write spans
 	// grantedRanges is the number of ranges before merging.
-	granted int
+	grantedRanges int
 }
 
-func (p *permissions) of(need authpb.Permission_Type) spans {
+func (p *permissions) forType(need authpb.Permission_Type) spans {
 	if need == authpb.Permission_READ {
 		return p.read
 	}
@@ -104,12 +104,12 @@ func (p *permissions) of(need authpb.Permission_Type) spans {
 }
 
 // roleRanges holds the unmerged ranges that a role may read and write.
-type ranges struct{ read, write []span }
+type roleRanges struct{ read, write []span }
 
-func rangesOf(role *authpb.Role) *ranges {
-	var r ranges
+func newRoleRanges(role *authpb.Role) *roleRanges {
+	var r roleRanges
 	for _, p := range role.GetKeyPermission() {
-		s := spanOf(p.Key, p.RangeEnd)
+		s := newSpan(p.Key, p.RangeEnd)
 		if p.PermType == authpb.Permission_READ || p.PermType == authpb.Permission_READWRITE {
 			r.read = append(r.read, s)
 		}
@@ -121,12 +121,12 @@ func rangesOf(role *authpb.Role) *ranges {
 }
 
 // userPermissions merges the ranges of all of a user's roles. Roles that do not exist are ignored.
-func permissionsOf(u *authpb.User, roles map[string]*ranges) *permissions {
+func userPermissions(u *authpb.User, roles map[string]*roleRanges) *permissions {
 	var read, write []span
 	for _, name := range u.Roles {
 		if r := roles[name]; r != nil {
 			read, write = append(read, r.read...), append(write, r.write...)
 		}
 	}
-	return &permissions{read: merge(read), write: merge(write), granted: len(read) + len(write)}
+	return &permissions{read: merge(read), write: merge(write), grantedRanges: len(read) + len(write)}
 }

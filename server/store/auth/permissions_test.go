@@ -24,7 +24,7 @@ func perm(t authpb.Permission_Type, key, end string) *authpb.Permission {
 }
 
 // A request needs permission for every key of its range.
-func TestRangesAreAllowedWhole(t *testing.T) {
+func TestPermissionMustCoverWholeRange(t *testing.T) {
 	type ask struct {
 		key, end string
 		allowed  bool
@@ -71,12 +71,12 @@ func TestRangesAreAllowedWhole(t *testing.T) {
 		}},
 	} {
 		u := &authpb.User{Roles: []string{"r", "missing"}}
-		p := permissionsOf(u, map[string]*ranges{"r": rangesOf(&authpb.Role{KeyPermission: c.perms})})
+		p := userPermissions(u, map[string]*roleRanges{"r": newRoleRanges(&authpb.Role{KeyPermission: c.perms})})
 		for _, a := range c.asks {
-			if got := p.read.cover(spanOf([]byte(a.key), []byte(a.end))); got != a.allowed {
+			if got := p.read.cover(newSpan([]byte(a.key), []byte(a.end))); got != a.allowed {
 				t.Errorf("%s: [%q, %q) is allowed: %v", c.name, a.key, a.end, got)
 			}
-			if p.write.cover(spanOf([]byte(a.key), []byte(a.end))) {
+			if p.write.cover(newSpan([]byte(a.key), []byte(a.end))) {
 				t.Errorf("%s: [%q, %q) may be written", c.name, a.key, a.end)
 			}
 		}
@@ -84,26 +84,26 @@ func TestRangesAreAllowedWhole(t *testing.T) {
 }
 
 // The permissions of all roles are merged, separately for reading and writing.
-func TestRolesCountTogether(t *testing.T) {
-	roles := map[string]*ranges{
-		"one": rangesOf(&authpb.Role{KeyPermission: []*authpb.Permission{perm(readWrite, "a", "c"), perm(write, "x", "")}}),
-		"two": rangesOf(&authpb.Role{KeyPermission: []*authpb.Permission{perm(read, "c", "e")}}),
+func TestRolePermissionsAreMerged(t *testing.T) {
+	roles := map[string]*roleRanges{
+		"one": newRoleRanges(&authpb.Role{KeyPermission: []*authpb.Permission{perm(readWrite, "a", "c"), perm(write, "x", "")}}),
+		"two": newRoleRanges(&authpb.Role{KeyPermission: []*authpb.Permission{perm(read, "c", "e")}}),
 	}
-	p := permissionsOf(&authpb.User{Roles: []string{"one", "two"}}, roles)
+	p := userPermissions(&authpb.User{Roles: []string{"one", "two"}}, roles)
 	for _, c := range []struct {
 		key, end string
 		r, w     bool
 	}{
 		{"a", "e", true, false}, {"a", "c", true, true}, {"x", "", false, true}, {"d", "", true, false},
 	} {
-		s := spanOf([]byte(c.key), []byte(c.end))
+		s := newSpan([]byte(c.key), []byte(c.end))
 		if p.read.cover(s) != c.r || p.write.cover(s) != c.w {
 			t.Errorf("[%q, %q): read %v, write %v", c.key, c.end, p.read.cover(s), p.write.cover(s))
 		}
 	}
 }
 
-func TestPermissionRangesMakeSense(t *testing.T) {
+func TestPermissionRangeValidation(t *testing.T) {
 	for _, c := range []struct {
 		key, end string
 		valid    bool

@@ -75,7 +75,7 @@ func (s *State) grant(b *engine.Batch, r *pb.AuthRoleGrantPermissionRequest, kee
 func withPermission(perms []*authpb.Permission, p *authpb.Permission) []*authpb.Permission {
 	given := &authpb.Permission{PermType: p.PermType, Key: p.Key, RangeEnd: p.RangeEnd}
 	out := slices.Clone(perms)
-	if i := firstOfKey(out, p.Key); i < len(out) && sameRange(out[i], p.Key, p.RangeEnd) {
+	if i := firstWithKey(out, p.Key); i < len(out) && sameRange(out[i], p.Key, p.RangeEnd) {
 		out[i] = given
 		return out
 	}
@@ -84,7 +84,7 @@ func withPermission(perms []*authpb.Permission, p *authpb.Permission) []*authpb.
 	return out
 }
 
-func firstOfKey(perms []*authpb.Permission, key []byte) int {
+func firstWithKey(perms []*authpb.Permission, key []byte) int {
 	return sort.Search(len(perms), func(i int) bool { return bytes.Compare(perms[i].Key, key) >= 0 })
 }
 
@@ -92,12 +92,12 @@ func firstOfKey(perms []*authpb.Permission, key []byte) int {
 // would fail to replace, so that the role would keep access that the new permission is meant to remove.
 // ReplacePermission does replace it, but the first release lacks that command. While a cluster may have such
 // members, the caller revokes the old permission before granting the new one.
-func (s *State) HidesPermission(role string, p *authpb.Permission) bool {
+func (s *State) GrantLeavesDuplicate(role string, p *authpb.Permission) bool {
 	r, ok := s.roles[role]
 	if !ok || p == nil {
 		return false
 	}
-	first := firstOfKey(r.KeyPermission, p.Key)
+	first := firstWithKey(r.KeyPermission, p.Key)
 	for i, o := range r.KeyPermission {
 		if i != first && sameRange(o, p.Key, p.RangeEnd) {
 			return true
@@ -126,11 +126,11 @@ func (s *State) RevokePermission(b *engine.Batch, r *pb.AuthRoleRevokePermission
 	if !ok {
 		return nil, ErrRoleNotFound
 	}
-	kept := withoutRange(old.KeyPermission, r.Key, r.RangeEnd)
-	if len(kept) == len(old.KeyPermission) {
+	remaining := withoutRange(old.KeyPermission, r.Key, r.RangeEnd)
+	if len(remaining) == len(old.KeyPermission) {
 		return nil, ErrPermissionNotGranted
 	}
 	e := s.edit(b)
-	e.putRole(&authpb.Role{Name: old.Name, KeyPermission: kept})
+	e.putRole(&authpb.Role{Name: old.Name, KeyPermission: remaining})
 	return e.commit(), nil
 }

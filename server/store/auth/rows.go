@@ -32,7 +32,7 @@ const (
 	rowUser    = "user/"
 	rowRole    = "role/"
 
-	noPassword = 1
+	flagNoPassword = 1
 )
 
 func rowKey(prefix engine.Prefix, kind, name string) []byte {
@@ -51,7 +51,7 @@ func putStatus(b *engine.Batch, prefix engine.Prefix, enabled bool, revision uin
 func putUser(b *engine.Batch, prefix engine.Prefix, u *authpb.User) {
 	v := []byte{rowVersion, 0}
 	if u.GetOptions().GetNoPassword() {
-		v[1] |= noPassword
+		v[1] |= flagNoPassword
 	}
 	v = appendBytes(v, u.Password)
 	v = binary.AppendUvarint(v, uint64(len(u.Roles)))
@@ -87,7 +87,7 @@ func Open(r engine.Reader, prefix engine.Prefix) (*State, error) {
 	from := rowKey(prefix, "", "")
 	err := r.Scan(engine.Meta, from, engine.PrefixEnd(from), func(key, value []byte) (bool, error) {
 		name := key[len(from):]
-		if err := s.row(name, bytes.Clone(value)); err != nil {
+		if err := s.decodeRow(name, bytes.Clone(value)); err != nil {
 			return false, fmt.Errorf("row %q: %w: %w", name, err, engine.ErrCorrupt)
 		}
 		return true, nil
@@ -96,16 +96,16 @@ func Open(r engine.Reader, prefix engine.Prefix) (*State, error) {
 		return nil, fmt.Errorf("read users and roles: %w", err)
 	}
 	for name, r := range s.roles {
-		s.ranges[name] = rangesOf(r)
+		s.ranges[name] = newRoleRanges(r)
 	}
 	for name, u := range s.users {
-		s.allowed[name] = permissionsOf(u, s.ranges)
+		s.allowed[name] = userPermissions(u, s.ranges)
 	}
 	return s, nil
 }
 
 // decodeRow adds a stored row to the state. It may retain value.
-func (s *State) row(key, value []byte) error {
+func (s *State) decodeRow(key, value []byte) error {
 	d := decoder{b: value}
 	if v := d.byte(); v != rowVersion {
 		d.fail(fmt.Errorf("unsupported format version %d, expected %d", v, rowVersion))
@@ -138,7 +138,7 @@ type decoder struct {
 	err error
 }
 
-var errShort = errors.New("unexpected end of row")
+var errTruncated = errors.New("unexpected end of row")
 
 func (d *decoder) fail(err error) {
 	if d.err == nil {
@@ -148,7 +148,7 @@ func (d *decoder) fail(err error) {
 
 func (d *decoder) take(n uint64) []byte {
 	if uint64(len(d.b)) < n {
-		d.fail(errShort)
+		d.fail(errTruncated)
 		return nil
 	}
 	v := d.b[:n:n]
@@ -203,7 +203,7 @@ func (d *decoder) uint32() uint32 {
 func (d *decoder) bytes() []byte { return d.take(d.uvarint()) }
 
 func (d *decoder) user(name string) *authpb.User {
-	u := &authpb.User{Name: []byte(name), Options: &authpb.UserAddOptions{NoPassword: d.flags(noPassword) != 0}}
+	u := &authpb.User{Name: []byte(name), Options: &authpb.UserAddOptions{NoPassword: d.flags(flagNoPassword) != 0}}
 	u.Password = d.bytes()
 	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
 		u.Roles = append(u.Roles, string(d.bytes()))

@@ -18,8 +18,8 @@ func (s *Sizer) AddRole(r *authpb.Role) {
 	if s.ranges == nil {
 		s.ranges = map[string]int{}
 	}
-	of := rangesOf(r)
-	s.ranges[string(r.Name)] = len(of.read) + len(of.write)
+	granted := newRoleRanges(r)
+	s.ranges[string(r.Name)] = len(granted.read) + len(granted.write)
 	s.bytes += proto.Size(r)
 }
 

@@ -29,14 +29,14 @@ type State struct {
 	roles    map[string]*authpb.Role // KeyPermission sorted by key
 	// ranges holds the spans of each role, and allowed the merged spans of each user's roles. They share the
 	// memory of their keys.
-	ranges  map[string]*ranges
+	ranges  map[string]*roleRanges
 	allowed map[string]*permissions
 }
 
 func newState(prefix engine.Prefix) *State {
 	return &State{
 		prefix: prefix, revision: firstRevision,
-		users: map[string]*authpb.User{}, roles: map[string]*authpb.Role{}, ranges: map[string]*ranges{}, allowed: map[string]*permissions{},
+		users: map[string]*authpb.User{}, roles: map[string]*authpb.Role{}, ranges: map[string]*roleRanges{}, allowed: map[string]*permissions{},
 	}
 }
 
@@ -48,16 +48,16 @@ func (s *State) Enabled() bool { return s.enabled }
 func (s *State) Revision() uint64 { return s.revision }
 
 // Users returns all users, sorted by name. The caller must not modify them.
-func (s *State) Users() []*authpb.User { return sorted(s.users) }
+func (s *State) Users() []*authpb.User { return sortedValues(s.users) }
 
 // Roles returns all roles, sorted by name. The caller must not modify them.
-func (s *State) Roles() []*authpb.Role { return sorted(s.roles) }
+func (s *State) Roles() []*authpb.Role { return sortedValues(s.roles) }
 
 // SizeBytes estimates the memory of the users and roles, including the ranges that each user inherits from
 // each role.
 func (s *State) SizeBytes() (n int) {
 	for _, p := range s.allowed {
-		n += spanBytes * p.granted
+		n += spanBytes * p.grantedRanges
 	}
 	for _, u := range s.users {
 		n += proto.Size(u)
@@ -68,15 +68,15 @@ func (s *State) SizeBytes() (n int) {
 	return n
 }
 
-func sorted[T any](m map[string]T) []T {
+func sortedValues[T any](m map[string]T) []T {
 	out := make([]T, 0, len(m))
-	for _, name := range names(m) {
+	for _, name := range sortedNames(m) {
 		out = append(out, m[name])
 	}
 	return out
 }
 
-func names[T any](m map[string]T) []string {
+func sortedNames[T any](m map[string]T) []string {
 	out := make([]string, 0, len(m))
 	for name := range m {
 		out = append(out, name)
@@ -86,10 +86,10 @@ func names[T any](m map[string]T) []string {
 }
 
 // UserNames returns the names of all users, sorted.
-func (s *State) UserNames() []string { return names(s.users) }
+func (s *State) UserNames() []string { return sortedNames(s.users) }
 
 // RoleNames returns the names of all roles, sorted.
-func (s *State) RoleNames() []string { return names(s.roles) }
+func (s *State) RoleNames() []string { return sortedNames(s.roles) }
 
 // UserRoles returns the roles of a user.
 func (s *State) UserRoles(name string) ([]string, error) {

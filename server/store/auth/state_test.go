@@ -18,25 +18,25 @@ import (
 const testPrefix engine.Prefix = 9
 
 // testStore applies changes to a State and their rows to an engine.
-type book struct {
+type testStore struct {
 	*State
 	t *testing.T
 	e engine.Engine
 }
 
-func newBook(t *testing.T) *book {
+func newBook(t *testing.T) *testStore {
 	t.Helper()
 	e, err := memory.Opener{}.Open(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = e.Close() })
-	return &book{State: newState(testPrefix), t: t, e: e}
+	return &testStore{State: newState(testPrefix), t: t, e: e}
 }
 
 // try makes a change. It checks that a refused change leaves the state as it was, and that
 // the rows always match the state.
-func (k *book) try(change func(s *State, b *engine.Batch) (*State, error)) error {
+func (k *testStore) try(change func(s *State, b *engine.Batch) (*State, error)) error {
 	k.t.Helper()
 	b := engine.NewBatch()
 	before := k.snapshot()
@@ -45,7 +45,7 @@ func (k *book) try(change func(s *State, b *engine.Batch) (*State, error)) error
 		k.t.Fatal("a change touched the state before it")
 	}
 	if err != nil {
-		if b.Len() != 0 || !IsResult(err) {
+		if b.Len() != 0 || !IsCommandError(err) {
 			k.t.Fatalf("%v: %d rows are staged", err, b.Len())
 		}
 		return err
@@ -58,7 +58,7 @@ func (k *book) try(change func(s *State, b *engine.Batch) (*State, error)) error
 	if err != nil {
 		k.t.Fatal(err)
 	}
-	if got, want := (&book{State: stored}).snapshot(), k.snapshot(); !reflect.DeepEqual(got, want) {
+	if got, want := (&testStore{State: stored}).snapshot(), k.snapshot(); !reflect.DeepEqual(got, want) {
 		k.t.Fatalf("the rows say\n%v\nthe state says\n%v", got, want)
 	}
 	if !reflect.DeepEqual(stored.allowed, next.allowed) {
@@ -67,7 +67,7 @@ func (k *book) try(change func(s *State, b *engine.Batch) (*State, error)) error
 	return nil
 }
 
-func (k *book) must(change func(s *State, b *engine.Batch) (*State, error)) {
+func (k *testStore) must(change func(s *State, b *engine.Batch) (*State, error)) {
 	k.t.Helper()
 	if err := k.try(change); err != nil {
 		k.t.Fatal(err)
@@ -75,7 +75,7 @@ func (k *book) must(change func(s *State, b *engine.Batch) (*State, error)) {
 }
 
 // snapshot returns the whole contents of a state.
-func (k *book) snapshot() []string {
+func (k *testStore) snapshot() []string {
 	out := []string{}
 	for _, u := range k.Users() {
 		out = append(out, string(must(proto.MarshalOptions{Deterministic: true}.Marshal(u))))
@@ -114,7 +114,7 @@ func allow(role string, p *authpb.Permission) func(*State, *engine.Batch) (*Stat
 }
 
 // enabled returns a state with root, the user u with the role r, and authentication on.
-func enabled(t *testing.T) *book {
+func enabled(t *testing.T) *testStore {
 	t.Helper()
 	k := newBook(t)
 	k.must(addUser("root"))
@@ -180,14 +180,14 @@ func TestHiddenPermissions(t *testing.T) {
 		role, key, end string
 		want           bool
 	}{{"many", "a", "", false}, {"many", "a", "c", true}, {"many", "b", "", false}, {"many", "a", "d", false}, {"no", "a", "c", false}} {
-		if got := k.HidesPermission(c.role, perm(read, c.key, c.end)); got != c.want {
+		if got := k.GrantLeavesDuplicate(c.role, perm(read, c.key, c.end)); got != c.want {
 			t.Errorf("%v: got %v", c, got)
 		}
 	}
 }
 
 // Root cannot be locked out while authentication is on.
-func TestRootStays(t *testing.T) {
+func TestRootCannotBeLockedOut(t *testing.T) {
 	k := enabled(t)
 	k.must(addRole("root"))
 	for name, change := range map[string]func(*State, *engine.Batch) (*State, error){
@@ -211,10 +211,10 @@ func TestChecks(t *testing.T) {
 	now := k.Revision()
 	me := Identity{User: "u", Revision: now}
 	for _, c := range []struct {
-		name string
-		by   Identity
-		end  string
-		want error
+		name   string
+		caller Identity
+		end    string
+		want   error
 	}{
 		{"allowed", me, "c", nil},
 		{"more than allowed", me, "d", ErrPermissionDenied},
@@ -224,15 +224,15 @@ func TestChecks(t *testing.T) {
 		{"old root", Identity{User: "root", Revision: now - 1}, "c", ErrOldRevision},
 		{"stranger", Identity{User: "x", Revision: now}, "c", ErrPermissionDenied},
 	} {
-		if err := k.CheckRead(c.by, []byte("a"), []byte(c.end)); !errors.Is(err, c.want) {
+		if err := k.CheckRead(c.caller, []byte("a"), []byte(c.end)); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", c.name, err, c.want)
 		}
 	}
-	for by, want := range map[Identity]error{
+	for caller, want := range map[Identity]error{
 		me: ErrPermissionDenied, {}: ErrUserEmpty, {User: "x", Revision: now}: ErrUserNotFound, {User: "root", Revision: 1}: nil,
 	} {
-		if err := k.CheckAdmin(by); !errors.Is(err, want) {
-			t.Errorf("admin %v: got %v, want %v", by, err, want)
+		if err := k.CheckAdmin(caller); !errors.Is(err, want) {
+			t.Errorf("admin %v: got %v, want %v", caller, err, want)
 		}
 	}
 	// Revoked permissions are refused, whichever way they were revoked.
@@ -336,7 +336,7 @@ func TestPasswords(t *testing.T) {
 	if err := k.try(op((*State).ChangePassword, change)); !errors.Is(err, ErrNoPasswordUser) {
 		t.Errorf("a hash that is none: %v", err)
 	}
-	if Cost(0) != bcrypt.DefaultCost || Cost(5) != 5 || Cost(99) != bcrypt.DefaultCost {
+	if BcryptCost(0) != bcrypt.DefaultCost || BcryptCost(5) != 5 || BcryptCost(99) != bcrypt.DefaultCost {
 		t.Error("unknown costs are not replaced")
 	}
 }
@@ -372,7 +372,7 @@ func FuzzRow(f *testing.F) {
 	f.Add([]byte("role/r"), []byte("\x01\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"))
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		s := newState(testPrefix)
-		if s.row(key, value) != nil {
+		if s.decodeRow(key, value) != nil {
 			return
 		}
 		b := engine.NewBatch()

@@ -22,9 +22,9 @@ type Tokens struct {
 	ttl time.Duration
 	now func() time.Time
 
-	mu     sync.Mutex
-	tokens map[string]*simpleToken
-	swept  time.Time
+	mu        sync.Mutex
+	tokens    map[string]*simpleToken
+	lastSweep time.Time
 	// cleared is set once Clear was called, so that Inherit does not bring back invalidated tokens.
 	cleared bool
 }
@@ -40,14 +40,14 @@ func NewTokens(ttl time.Duration, now func() time.Time) *Tokens {
 	if ttl <= 0 {
 		ttl = DefaultTokenTTL
 	}
-	return &Tokens{ttl: ttl, now: now, tokens: map[string]*simpleToken{}, swept: now()}
+	return &Tokens{ttl: ttl, now: now, tokens: map[string]*simpleToken{}, lastSweep: now()}
 }
 
 // NewSibling returns an empty set with the same TTL and clock.
-func (t *Tokens) Another() *Tokens { return NewTokens(t.ttl, t.now) }
+func (t *Tokens) NewSibling() *Tokens { return NewTokens(t.ttl, t.now) }
 
 // Inherit adds the tokens of another set, which must predate every change to this one.
-func (t *Tokens) TakeOver(from *Tokens) {
+func (t *Tokens) Inherit(from *Tokens) {
 	from.mu.Lock()
 	all := make(map[string]simpleToken, len(from.tokens))
 	for token, s := range from.tokens {
@@ -67,7 +67,7 @@ func (t *Tokens) TakeOver(from *Tokens) {
 }
 
 // NewTokenSecret returns the random, secret prefix for a simple token.
-func NewPrefix() string { return rand.Text() }
+func NewTokenSecret() string { return rand.Text() }
 
 // SimpleToken returns the token for a secret prefix whose authenticate command was applied at the given Raft
 // index.
@@ -87,10 +87,10 @@ func (t *Tokens) Assign(token string, user Account) {
 	defer t.mu.Unlock()
 	now := t.now()
 	t.tokens[token] = &simpleToken{account: user, deadline: now.Add(t.ttl)}
-	if now.Sub(t.swept) < sweepInterval {
+	if now.Sub(t.lastSweep) < sweepInterval {
 		return
 	}
-	t.swept = now
+	t.lastSweep = now
 	for token, s := range t.tokens {
 		if now.After(s.deadline) {
 			delete(t.tokens, token)
@@ -112,7 +112,7 @@ func (t *Tokens) Lookup(token string, users *State) (user string, ok bool) {
 		delete(t.tokens, token)
 		return "", false
 	}
-	if !users.IsSame(s.account) {
+	if !users.IsCurrent(s.account) {
 		return "", false
 	}
 	s.deadline = now.Add(t.ttl)
@@ -120,7 +120,7 @@ func (t *Tokens) Lookup(token string, users *State) (user string, ok bool) {
 }
 
 // InvalidateUser removes all tokens of a user.
-func (t *Tokens) Forget(user string) {
+func (t *Tokens) InvalidateUser(user string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for token, s := range t.tokens {

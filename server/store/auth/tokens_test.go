@@ -39,7 +39,7 @@ func TestTokensLiveWhileUsed(t *testing.T) {
 	if len(tokens.tokens) != 2 {
 		t.Errorf("%d tokens are kept, want the one in use and the new one", len(tokens.tokens))
 	}
-	tokens.Forget("u")
+	tokens.InvalidateUser("u")
 	if _, ok := tokens.Lookup("a.1", k.State); ok {
 		t.Error("a forgotten user has a token")
 	}
@@ -53,17 +53,17 @@ func TestTokensLiveWhileUsed(t *testing.T) {
 }
 
 // Tokens inherited from a moved keyspace do not revive logins that have since been invalidated.
-func TestTokensTakenOver(t *testing.T) {
+func TestInheritedTokens(t *testing.T) {
 	k := enabled(t)
 	k.must(op((*State).AddUser, &pb.AuthUserAddRequest{Name: "w", HashedPassword: "b25l"}))
 	from := NewTokens(0, time.Now)
 	from.Assign("w.1", k.Account("w"))
 	from.Assign("root.2", k.Account("root"))
-	now := from.Another()
-	now.TakeOver(from)
+	now := from.NewSibling()
+	now.Inherit(from)
 	k.must(op((*State).ChangePassword, &pb.AuthUserChangePasswordRequest{Name: "w", HashedPassword: "dHdv"}))
-	now.Forget("w")
-	now.TakeOver(from)
+	now.InvalidateUser("w")
+	now.Inherit(from)
 	if user, ok := now.Lookup("w.1", k.State); ok {
 		t.Errorf("a token from before the new password stands for %s", user)
 	}
@@ -71,14 +71,14 @@ func TestTokensTakenOver(t *testing.T) {
 		t.Errorf("the token of another user stands for %q, %v", user, ok)
 	}
 	now.Clear()
-	now.TakeOver(from)
+	now.Inherit(from)
 	if _, ok := now.Lookup("root.2", k.State); ok {
 		t.Error("a token is back after all had ended")
 	}
 }
 
 func TestTokenIndex(t *testing.T) {
-	for token, want := range map[string]uint64{SimpleToken(NewPrefix(), 42): 42, "x.0": 0} {
+	for token, want := range map[string]uint64{SimpleToken(NewTokenSecret(), 42): 42, "x.0": 0} {
 		if got, ok := TokenIndex(token); !ok || got != want {
 			t.Errorf("%s: %d, %v", token, got, ok)
 		}

@@ -92,7 +92,7 @@ func (m *member) wantSame(c *Contents) {
 	for _, kv := range all.Kvs {
 		want[string(kv.Key)] = show(kv)
 	}
-	p, err := c.Parts(0)
+	p, err := c.Export(0)
 	m.must(err)
 	m.must(p.Rows(func(_ int64, row []byte) error {
 		var kv mvccpb.KeyValue
@@ -140,7 +140,7 @@ func TestContentsFollowAChangingStore(t *testing.T) {
 		if size := proto.Size(answer); size > maxBytes+500 {
 			t.Fatalf("an answer has %d bytes where %d are wanted", size, maxBytes)
 		}
-		if !answer.More && c.Whole() {
+		if !answer.More && c.Complete() {
 			moments++
 			m.wantSame(c)
 		}
@@ -153,8 +153,8 @@ func TestContentsFollowAChangingStore(t *testing.T) {
 // A compaction waits for a client that has just read, but not for one that last read long ago.
 func TestCompactionWaitsForAShortTime(t *testing.T) {
 	for ago, want := range map[time.Duration]metastorepb.ChangesBeginning{
-		0:              metastorepb.ChangesBeginning_CHANGES_GO_ON,
-		state.KeepTime: metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP,
+		0:                       metastorepb.ChangesBeginning_CHANGES_GO_ON,
+		state.MaxCompactionHold: metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP,
 	} {
 		m, c := newMember(t), newContents(t)
 		m.read(c, 1<<20, time.Now().Add(-ago))
@@ -166,37 +166,37 @@ func TestCompactionWaitsForAShortTime(t *testing.T) {
 			t.Errorf("%s after the last read: %s, want %s", ago, got, want)
 		}
 		m.wantSame(c)
-		if m.compact(); !m.Settled() {
+		if m.compact(); !m.BackgroundWorkDone() {
 			t.Errorf("%s after the last read, the compaction waits although the caller has all", ago)
 		}
 	}
 }
 
 // A client that stays behind cannot delay a compaction any longer.
-func TestSlowCallerDoesNotKeepRows(t *testing.T) {
+func TestSlowClientDoesNotBlockCompaction(t *testing.T) {
 	m, c := newMember(t), newContents(t)
-	m.read(c, 1<<20, time.Now().Add(-state.KeepTime))
+	m.read(c, 1<<20, time.Now().Add(-state.MaxCompactionHold))
 	for _, value := range []string{"1", "2", "3", "4"} {
 		m.put("k", value)
 	}
 	m.do(state.KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
 	m.read(c, 1, time.Now())
-	if m.compact(); !m.Settled() {
+	if m.compact(); !m.BackgroundWorkDone() {
 		t.Error("the compaction waits")
 	}
 }
 
-func TestCallersThatTakeTurnsDoNotKeepRows(t *testing.T) {
+func TestAlternatingClientsDoNotBlockCompaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMember(t)
 		for caller := range uint64(3) {
-			m.KeepChanges(state.ChangesReader{ID: caller}, m.KV().Rev()+1, time.Now())
+			m.HoldChanges(state.ChangesReader{ID: caller}, m.KV().Rev()+1, time.Now())
 			m.put("k", "1")
 			m.put("k", "2")
-			if m.compact(); m.Settled() != (caller == 2) {
-				t.Errorf("after %d times half of the longest wait, the compaction is finished: %v", caller, m.Settled())
+			if m.compact(); m.BackgroundWorkDone() != (caller == 2) {
+				t.Errorf("after %d times half of the longest wait, the compaction is finished: %v", caller, m.BackgroundWorkDone())
 			}
-			time.Sleep(state.KeepTime / 2)
+			time.Sleep(state.MaxCompactionHold / 2)
 		}
 	})
 }
@@ -206,7 +206,7 @@ func TestNextCompactionWaitsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMember(t)
 		keepAndCompact := func() {
-			m.KeepChanges(state.ChangesReader{ID: 1}, m.KV().Rev()+1, time.Now())
+			m.HoldChanges(state.ChangesReader{ID: 1}, m.KV().Rev()+1, time.Now())
 			for i := range 50 {
 				m.put("k", fmt.Sprint(i))
 			}
@@ -218,40 +218,40 @@ func TestNextCompactionWaitsAgain(t *testing.T) {
 		}
 		keepAndCompact()
 		step()
-		time.Sleep(state.KeepTime)
+		time.Sleep(state.MaxCompactionHold)
 		step()
-		first := m.KV().SweptTo()
-		if first != m.KV().Rev() || m.Settled() {
+		first := m.KV().OldestRetainedRev()
+		if first != m.KV().Rev() || m.BackgroundWorkDone() {
 			t.Fatalf("the first compaction is not under way: it has begun up to %d", first)
 		}
 		keepAndCompact()
 		for range 200 {
 			step()
 		}
-		if m.KV().SweptTo() != first {
+		if m.KV().OldestRetainedRev() != first {
 			t.Error("the second compaction has not waited")
 		}
 	})
 }
 
-func TestTenantsCallersLeaveRoomForTheOwners(t *testing.T) {
+func TestTenantClientsDoNotStarveClusterClients(t *testing.T) {
 	m := newMember(t)
 	const manyCallers, tenant = 100, 1
 	for caller := range uint64(manyCallers) {
-		m.KeepChanges(state.ChangesReader{ID: caller}, 1<<40, time.Now())
+		m.HoldChanges(state.ChangesReader{ID: caller}, 1<<40, time.Now())
 	}
 	_, err := Read([]Source{{Origin: tenant, Keyspace: m.Keyspace}}, &metastorepb.ChangesRequest{ClusterId: 7, Caller: manyCallers}, ReadOptions{ClusterID: 7, MaxBytes: 1 << 20, Now: time.Now()})
 	m.must(err)
 	m.put("k", "1")
 	m.put("k", "2")
-	if m.compact(); m.Settled() {
+	if m.compact(); m.BackgroundWorkDone() {
 		t.Error("the compaction has not waited")
 	}
 }
 
 // After --force-new-cluster on a member that was missing some revisions, those revision numbers refer to
 // different changes.
-func TestAnotherHistoryIsAGap(t *testing.T) {
+func TestDivergedHistoryIsAGap(t *testing.T) {
 	for _, revisions := range []int{1, 2, 3} {
 		old, m, c := newMember(t), newMember(t), newContents(t)
 		old.put("lost", "1")

@@ -26,7 +26,7 @@ const unknownTTLSeconds = 60
 // replay, regardless of the volume of changes. After an error, only Close may be called.
 type Contents struct {
 	Cursor
-	o ContentsOptions
+	opts ContentsOptions
 	// generations holds the current generation of each selected keyspace, by origin.
 	generations    map[uint32]*generation
 	lastGeneration uint32
@@ -42,7 +42,7 @@ type Contents struct {
 // ContentsOptions configures what Contents retains.
 type ContentsOptions struct {
 	// Filter reports whether to retain the keys of a keyspace. If it is nil, all keyspaces are retained.
-	Wanted func(origin uint32) bool
+	Filter func(origin uint32) bool
 	// Dir is the directory for temporary files, or empty for the system default. Small contents need no
 	// files.
 	Dir string
@@ -62,7 +62,7 @@ type generation struct {
 // NewContents returns an empty Contents. The caller must close it.
 func NewContents(o ContentsOptions) *Contents {
 	empty := sorter{dir: o.Dir, bufferBytes: sortBufferBytes}
-	return &Contents{o: o, generations: map[uint32]*generation{}, byKey: empty, compacted: &spool{}, byRevision: empty}
+	return &Contents{opts: o, generations: map[uint32]*generation{}, byKey: empty, compacted: &spool{}, byRevision: empty}
 }
 
 // Close releases the buffers and temporary files.
@@ -80,7 +80,7 @@ func (c *Contents) Add(r *metastorepb.ChangesResponse) error {
 		delete(c.generations, origin)
 	}
 	for _, changed := range r.Keyspaces {
-		if Begins(changed) {
+		if Restarts(changed) {
 			delete(c.generations, changed.Position.Origin)
 		}
 		if err := c.addRows(changed, math.MaxInt64); err != nil {
@@ -98,8 +98,8 @@ func (c *Contents) AddUpTo(r *metastorepb.ChangesResponse, origin uint32, rev in
 		if changed.GetPosition().GetOrigin() != origin {
 			continue
 		}
-		if Begins(changed) || changed.AfterRevision != k.Position.Revision {
-			return false, fmt.Errorf("%w: the changes end at revision %d", ErrDamaged, k.Position.Revision)
+		if Restarts(changed) || changed.AfterRevision != k.Position.Revision {
+			return false, fmt.Errorf("%w: the changes end at revision %d", ErrCorrupt, k.Position.Revision)
 		}
 		k.Position = proto.CloneOf(k.Position)
 		k.Position.Revision = min(changed.GetPosition().GetRevision(), rev)
@@ -117,10 +117,10 @@ func (c *Contents) Size(origin uint32) (keys, rowBytes int64, err error) {
 // Export returns a complete keyspace in the form that package etcdsnap writes. It has no history, and only
 // the leases that have keys. Its Rows function can be called repeatedly, until the next call to Export or
 // Close.
-func (c *Contents) Parts(origin uint32) (p etcdsnap.Parts, err error) {
+func (c *Contents) Export(origin uint32) (p etcdsnap.KeyspaceData, err error) {
 	k := c.Get(origin)
 	d := k.Description
-	p = etcdsnap.Parts{Revision: k.Position.Revision, AuthEnabled: d.GetAuthEnabled(), AuthRevision: d.GetAuthRevision()}
+	p = etcdsnap.KeyspaceData{Revision: k.Position.Revision, AuthEnabled: d.GetAuthEnabled(), AuthRevision: d.GetAuthRevision()}
 	if p.Users, err = decodeAll[authpb.User](d.GetUsers()); err != nil {
 		return p, err
 	}
@@ -145,7 +145,7 @@ const compactionSlack = 4
 
 func (c *Contents) addRows(changed *metastorepb.KeyspaceChanges, upTo int64) error {
 	origin := changed.GetPosition().GetOrigin()
-	if c.o.Wanted != nil && !c.o.Wanted(origin) {
+	if c.opts.Filter != nil && !c.opts.Filter(origin) {
 		return nil
 	}
 	g := c.generations[origin]
@@ -160,9 +160,9 @@ func (c *Contents) addRows(changed *metastorepb.KeyspaceChanges, upTo int64) err
 		if err := decodeRow(row, &kv); err != nil || rev > upTo {
 			return err
 		}
-		key, value = appendRecordKey(key[:0], g.id, kv.Key, c.o.SizesOnly), value[:0]
+		key, value = appendRecordKey(key[:0], g.id, kv.Key, c.opts.SizesOnly), value[:0]
 		if !deleted {
-			value = appendRecordValue(value, rev, changed.Leases[kv.Lease], row, kv.Key, c.o.SizesOnly)
+			value = appendRecordValue(value, rev, changed.Leases[kv.Lease], row, kv.Key, c.opts.SizesOnly)
 		}
 		c.dirty = true
 		return c.byKey.add(key, value)
@@ -241,7 +241,7 @@ func decodeAll[M any, P interface {
 	for _, b := range encoded {
 		m := P(new(M))
 		if err := proto.Unmarshal(b, m); err != nil {
-			return nil, fmt.Errorf("%w: decode a user or role: %w", ErrDamaged, err)
+			return nil, fmt.Errorf("%w: decode a user or role: %w", ErrCorrupt, err)
 		}
 		all = append(all, m)
 	}

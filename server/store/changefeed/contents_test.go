@@ -115,10 +115,10 @@ func (f *feed) wantKeyspace(c *Contents, origin uint32, want []*mvccpb.KeyValue)
 	if keys, size, err := c.Size(origin); err != nil || keys != int64(len(want)) || size != int64(wantBytes) {
 		f.t.Fatalf("keyspace %d has %d keys of %d bytes, want %d of %d: %v", origin, keys, size, len(want), wantBytes, err)
 	}
-	if c.o.SizesOnly {
+	if c.opts.SizesOnly {
 		return
 	}
-	p, err := c.Parts(origin)
+	p, err := c.Export(origin)
 	f.must(err)
 	ttls := map[int64]int64{}
 	for _, l := range p.Leases {
@@ -159,7 +159,7 @@ func TestContentsMemoryDoesNotGrowWithKeys(t *testing.T) {
 			f.must(c.Add(f.response()))
 		}
 	}
-	p, err := c.Parts(0)
+	p, err := c.Export(0)
 	f.must(err)
 	var next int64
 	f.must(p.Rows(func(rev int64, _ []byte) error {
@@ -179,7 +179,7 @@ func TestContentsMemoryDoesNotGrowWithKeys(t *testing.T) {
 	if files := len(c.byKey.runs) + len(c.byRevision.runs); files > 2*mergeFanIn {
 		t.Errorf("%d files are open", files)
 	}
-	if names, err := os.ReadDir(c.o.Dir); runtime.GOOS != "windows" && (err != nil || len(names) > 0) {
+	if names, err := os.ReadDir(c.opts.Dir); runtime.GOOS != "windows" && (err != nil || len(names) > 0) {
 		t.Errorf("a crash would leave %v behind: %v", names, err)
 	}
 }
@@ -235,7 +235,7 @@ func TestContentsReportAnUnusableDirectory(t *testing.T) {
 	c := f.open(ContentsOptions{Dir: filepath.Join(t.TempDir(), "missing")}, 1000)
 	f.add(0, &mvccpb.KeyValue{Key: []byte("k"), Value: make([]byte, 500)}, false)
 	f.must(c.Add(f.response()))
-	if _, _, err := c.Size(0); !errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrDamaged) {
+	if _, _, err := c.Size(0); !errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrCorrupt) {
 		t.Errorf("Size: %v", err)
 	}
 }

@@ -17,7 +17,7 @@ type Cursor struct {
 	ClusterID uint64
 	keyspaces map[uint32]*Keyspace
 	// incomplete is the number of keyspaces that are not Complete.
-	lacking int
+	incomplete int
 }
 
 // Keyspace is a Cursor's state for one keyspace. Its protobuf messages are replaced, never modified.
@@ -26,25 +26,25 @@ type Keyspace struct {
 	// Description is nil until a response has included it.
 	Description *metastorepb.KeyspaceDescription
 	// Complete is true if the responses so far contain all of the keyspace's keys.
-	Whole bool
+	Complete bool
 }
 
 // Resume adds a keyspace at the position that an earlier cursor had reached.
-func (c *Cursor) Resume(p *metastorepb.ChangesPosition, whole bool) {
-	c.set(p.Origin, &Keyspace{Position: p, Whole: whole})
+func (c *Cursor) Resume(p *metastorepb.ChangesPosition, complete bool) {
+	c.set(p.Origin, &Keyspace{Position: p, Complete: complete})
 }
 
 // set replaces a keyspace, or removes it if k is nil.
 func (c *Cursor) set(origin uint32, k *Keyspace) {
-	if was := c.keyspaces[origin]; was != nil && !was.Whole {
-		c.lacking--
+	if previous := c.keyspaces[origin]; previous != nil && !previous.Complete {
+		c.incomplete--
 	}
 	if k == nil {
 		delete(c.keyspaces, origin)
 		return
 	}
-	if !k.Whole {
-		c.lacking++
+	if !k.Complete {
+		c.incomplete++
 	}
 	if c.keyspaces == nil {
 		c.keyspaces = map[uint32]*Keyspace{}
@@ -81,14 +81,14 @@ func (c *Cursor) Add(r *metastorepb.ChangesResponse) error {
 	}
 	for _, changed := range r.Keyspaces {
 		if changed.Position == nil {
-			return fmt.Errorf("%w: a keyspace has no position", ErrDamaged)
+			return fmt.Errorf("%w: a keyspace has no position", ErrCorrupt)
 		}
-		k := &Keyspace{Position: changed.Position, Description: changed.Description, Whole: changed.Copied}
-		if was := c.keyspaces[k.Position.Origin]; was != nil && !Begins(changed) {
-			if changed.AfterRevision != was.Position.Revision {
-				return fmt.Errorf("%w: the changes after revision %d follow revision %d", ErrDamaged, changed.AfterRevision, was.Position.Revision)
+		k := &Keyspace{Position: changed.Position, Description: changed.Description, Complete: changed.Copied}
+		if previous := c.keyspaces[k.Position.Origin]; previous != nil && !Restarts(changed) {
+			if changed.AfterRevision != previous.Position.Revision {
+				return fmt.Errorf("%w: the changes after revision %d follow revision %d", ErrCorrupt, changed.AfterRevision, previous.Position.Revision)
 			}
-			k.Description, k.Whole = cmp.Or(k.Description, was.Description), k.Whole || was.Whole
+			k.Description, k.Complete = cmp.Or(k.Description, previous.Description), k.Complete || previous.Complete
 		}
 		c.set(k.Position.Origin, k)
 	}
@@ -107,14 +107,14 @@ func (c *Cursor) Checkpoint() *metastorepb.ChangesResponse {
 		r.Keyspaces = append(r.Keyspaces, &metastorepb.KeyspaceChanges{
 			Position:    &metastorepb.ChangesPosition{Origin: p.Origin, Id: p.Id, Revision: p.Revision, Sub: p.Sub, Sum: p.Sum, Copying: p.Copying},
 			Description: &metastorepb.KeyspaceDescription{Name: k.Description.Name},
-			Copied:      k.Whole,
+			Copied:      k.Complete,
 		})
 	}
 	return r
 }
 
 // Restarts reports whether c restarts the keyspace's change stream, which invalidates its earlier changes.
-func Begins(c *metastorepb.KeyspaceChanges) bool {
+func Restarts(c *metastorepb.KeyspaceChanges) bool {
 	return c.Beginning != metastorepb.ChangesBeginning_CHANGES_GO_ON
 }
 
@@ -144,7 +144,7 @@ func (c *Cursor) Find(name string) *Keyspace {
 }
 
 // Complete reports whether the responses so far contain all keys of all keyspaces.
-func (c *Cursor) Whole() bool { return len(c.keyspaces) > 0 && c.lacking == 0 }
+func (c *Cursor) Complete() bool { return len(c.keyspaces) > 0 && c.incomplete == 0 }
 
 // Copying reports whether a base snapshot of any keyspace is being copied.
 func (c *Cursor) Copying() bool {

@@ -30,7 +30,7 @@ import (
 const DefaultName = "default"
 
 // ErrCorrupt is wrapped by errors about responses that no member would produce.
-var ErrDamaged = errors.New("the changes are corrupt")
+var ErrCorrupt = errors.New("the changes are corrupt")
 
 // appendRow appends a row to KeyspaceChanges.Rows.
 func appendRow(rows []byte, rev int64, deleted bool, row []byte) []byte {
@@ -42,7 +42,7 @@ func appendRow(rows []byte, rev int64, deleted bool, row []byte) []byte {
 }
 
 // maxRowHeaderBytes is the maximum overhead that appendRow adds to a row.
-const maxRowHead = 2 * binary.MaxVarintLen64
+const maxRowHeaderBytes = 2 * binary.MaxVarintLen64
 
 // CheckRows returns an error unless all rows of a response can be decoded.
 func CheckRows(r *metastorepb.ChangesResponse) error {
@@ -59,7 +59,7 @@ func CheckRows(r *metastorepb.ChangesResponse) error {
 func decodeRow(row []byte, kv *mvccpb.KeyValue) error {
 	kv.Key, kv.Lease = nil, 0
 	if err := mvcc.DecodeRow(row, kv); err != nil {
-		return fmt.Errorf("%w: %w", ErrDamaged, err)
+		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	return nil
 }
@@ -70,7 +70,7 @@ func eachRow(rows []byte, fn func(rev int64, deleted bool, row []byte) error) er
 		head, n := binary.Uvarint(rows)
 		length, m := binary.Uvarint(rows[max(n, 0):])
 		if n <= 0 || m <= 0 || length > uint64(len(rows)-n-m) {
-			return fmt.Errorf("%w: a row is truncated", ErrDamaged)
+			return fmt.Errorf("%w: a row is truncated", ErrCorrupt)
 		}
 		rows = rows[n+m:]
 		if err := fn(int64(head>>1), head&1 == 1, rows[:length]); err != nil {

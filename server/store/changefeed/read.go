@@ -49,36 +49,36 @@ func Read(sources []Source, r *metastorepb.ChangesRequest, o ReadOptions) (*meta
 	for _, p := range r.Positions {
 		positions[p.Origin] = p
 	}
-	a := &answer{leftBytes: o.MaxBytes}
-	var all []*reading
+	a := &responseBudget{remainingBytes: o.MaxBytes}
+	var all []*keyspaceReader
 	for _, s := range sources {
-		k := &reading{answer: a, Source: s, was: positions[uint32(s.Origin)]}
+		k := &keyspaceReader{responseBudget: a, Source: s, requested: positions[uint32(s.Origin)]}
 		delete(positions, uint32(s.Origin))
-		if a.leftBytes <= 0 || s.Keyspace == nil {
+		if a.remainingBytes <= 0 || s.Keyspace == nil {
 			resp.More = true
 			continue
 		}
 		switch err := k.readChanges(); {
-		case k.Keyspace.Gone(): // its rows may have been removed meanwhile, which also explains an error
+		case k.Keyspace.IsDeleted(): // its rows may have been removed meanwhile, which also explains an error
 			resp.More = true
 		case err != nil:
 			return nil, fmt.Errorf("read the changes of keyspace %q: %w", s.Name, err)
 		default:
-			resp.More = resp.More || !k.current
+			resp.More = resp.More || !k.upToDate
 			all = append(all, k)
 		}
 	}
 	for _, k := range all { // base snapshots get the space that the changes have left
 		err := k.readCopy()
-		if k.Keyspace.Gone() {
+		if k.Keyspace.IsDeleted() {
 			resp.More = true
 			continue
 		}
 		if err != nil {
 			return nil, fmt.Errorf("copy keyspace %q: %w", k.Name, err)
 		}
-		k.Keyspace.KeepChanges(state.ChangesReader{ID: r.Caller, OfCluster: k.Origin != state.DefaultKeyspace}, k.out.Position.Revision+1, o.Now)
-		if len(k.out.Rows) > 0 || !proto.Equal(k.out.Position, k.was) || k.out.Beginning != metastorepb.ChangesBeginning_CHANGES_GO_ON {
+		k.Keyspace.HoldChanges(state.ChangesReader{ID: r.Caller, ClusterWide: k.Origin != state.DefaultKeyspace}, k.out.Position.Revision+1, o.Now)
+		if len(k.out.Rows) > 0 || !proto.Equal(k.out.Position, k.requested) || k.out.Beginning != metastorepb.ChangesBeginning_CHANGES_GO_ON {
 			resp.Keyspaces = append(resp.Keyspaces, k.out)
 		}
 	}
@@ -90,66 +90,66 @@ func Read(sources []Source, r *metastorepb.ChangesRequest, o ReadOptions) (*meta
 }
 
 // responseBudget tracks the remaining space in a response.
-type answer struct {
-	leftBytes int
+type responseBudget struct {
+	remainingBytes int
 }
 
 // keyspaceReader reads one keyspace for a response.
-type reading struct {
-	*answer
+type keyspaceReader struct {
+	*responseBudget
 	Source
 	// requested is the position in the request, or nil if the client does not know the keyspace.
-	was *metastorepb.ChangesPosition
-	out *metastorepb.KeyspaceChanges
+	requested *metastorepb.ChangesPosition
+	out       *metastorepb.KeyspaceChanges
 	// upToDate is true if out reaches the latest revision.
-	current bool
+	upToDate bool
 }
 
 // readChanges reads the changes after the requested position. If they are unavailable, it restarts the
 // keyspace's change stream.
-func (k *reading) readChanges() error {
+func (k *keyspaceReader) readChanges() error {
 	kv, beginning := k.Keyspace.KV(), metastorepb.ChangesBeginning_CHANGES_BEGIN_NEW
-	newest := kv.Rev()
-	if k.was != nil {
-		k.out = &metastorepb.KeyspaceChanges{Position: proto.CloneOf(k.was), AfterRevision: k.was.Revision}
-		err := k.goOn(newest)
-		if !errors.Is(err, mvcc.ErrCompacted) && !errors.Is(err, errOtherHistory) {
+	latest := kv.Rev()
+	if k.requested != nil {
+		k.out = &metastorepb.KeyspaceChanges{Position: proto.CloneOf(k.requested), AfterRevision: k.requested.Revision}
+		err := k.readFromPosition(latest)
+		if !errors.Is(err, mvcc.ErrCompacted) && !errors.Is(err, errHistoryDiverged) {
 			return errors.Join(err, k.describe())
 		}
 		beginning = metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP
-		if k.was.Id != uint32(k.Keyspace.ID()) && kv.SweptTo()-k.was.Revision >= state.RevisionGap {
+		if k.requested.Id != uint32(k.Keyspace.ID()) && kv.OldestRetainedRev()-k.requested.Revision >= state.RevisionGap {
 			beginning = metastorepb.ChangesBeginning_CHANGES_BEGIN_RESTORED
 		}
 	}
 	k.out = &metastorepb.KeyspaceChanges{
-		Position:  &metastorepb.ChangesPosition{Origin: uint32(k.Origin), Revision: newest, Copying: true},
+		Position:  &metastorepb.ChangesPosition{Origin: uint32(k.Origin), Revision: latest, Copying: true},
 		Beginning: beginning,
 	}
-	k.current = true
+	k.upToDate = true
 	var err error
-	k.out.Position.Sum, err = k.sumOf(newest)
+	k.out.Position.Sum, err = k.checksumAt(latest)
 	return errors.Join(err, k.describe())
 }
 
 // errHistoryDiverged means that the keyspace's revisions differ from those that the client has read. This
 // happens after a new cluster is forced from a member that was missing some revisions.
-var errOtherHistory = errors.New("changes: the history has diverged")
+var errHistoryDiverged = errors.New("changes: the history has diverged")
 
 // readFromPosition reads the changes after the requested position, up to revision latest.
-func (k *reading) goOn(newest int64) error {
+func (k *keyspaceReader) readFromPosition(latest int64) error {
 	p := k.out.Position
-	if p.Revision < 0 || p.Revision > newest || p.Revision == newest && p.Sub > 0 {
-		return errOtherHistory
+	if p.Revision < 0 || p.Revision > latest || p.Revision == latest && p.Sub > 0 {
+		return errHistoryDiverged
 	}
-	switch sum, err := k.sumOf(p.Revision); {
+	switch sum, err := k.checksumAt(p.Revision); {
 	case err != nil:
 		return err
 	case sum != 0 && p.Sum != 0 && sum != p.Sum:
-		return errOtherHistory
+		return errHistoryDiverged
 	}
-	full, rows := false, mvcc.NewPiece(k.guessBytes(newest-p.Revision))
-	last, err := k.Keyspace.KV().Changes(mvcc.Revision{Main: p.Revision + 1, Sub: p.Sub}, newest, func(at mvcc.Revision, row []byte) bool {
-		if full = len(rows) > 0 && len(rows)+maxRowHead+len(row) > k.leftBytes; full {
+	full, rows := false, mvcc.NewResponseBuffer(k.estimateBytes(latest-p.Revision))
+	last, err := k.Keyspace.KV().Changes(mvcc.Revision{Main: p.Revision + 1, Sub: p.Sub}, latest, func(at mvcc.Revision, row []byte) bool {
+		if full = len(rows) > 0 && len(rows)+maxRowHeaderBytes+len(row) > k.remainingBytes; full {
 			p.Revision, p.Sub = at.Main-1, at.Sub
 			return false
 		}
@@ -162,32 +162,32 @@ func (k *reading) goOn(newest int64) error {
 	if !full && last > p.Revision {
 		p.Revision, p.Sub = last, 0
 	}
-	k.current = p.Revision == newest
+	k.upToDate = p.Revision == latest
 	k.out.Rows = rows
-	if k.leftBytes -= len(rows); full {
-		k.leftBytes = 0
+	if k.remainingBytes -= len(rows); full {
+		k.remainingBytes = 0
 	}
-	if p.Revision != k.was.Revision {
-		if p.Sum, err = k.sumOf(p.Revision); err != nil {
+	if p.Revision != k.requested.Revision {
+		if p.Sum, err = k.checksumAt(p.Revision); err != nil {
 			return err
 		}
 	}
-	return k.noteLeases(rows)
+	return k.addLeases(rows)
 }
 
 // typicalRowBytes is an estimate of the size of one revision's rows.
-const usualRowBytes = 384
+const typicalRowBytes = 384
 
 // estimateBytes returns the buffer size to preallocate for the given number of revisions. Growing the buffer
 // instead would double the CPU cost.
-func (k *reading) guessBytes(revisions int64) int {
-	return min(int(min(revisions, int64(k.leftBytes)))*usualRowBytes, k.leftBytes)
+func (k *keyspaceReader) estimateBytes(revisions int64) int {
+	return min(int(min(revisions, int64(k.remainingBytes)))*typicalRowBytes, k.remainingBytes)
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // checksumAt returns ChangesPosition.Sum for a revision.
-func (k *reading) sumOf(rev int64) (sum uint32, err error) {
+func (k *keyspaceReader) checksumAt(rev int64) (sum uint32, err error) {
 	_, err = k.Keyspace.KV().Changes(mvcc.Revision{Main: rev}, rev, func(_ mvcc.Revision, row []byte) bool {
 		sum = crc32.Checksum(row, castagnoli)
 		return false
@@ -199,7 +199,7 @@ func (k *reading) sumOf(rev int64) (sum uint32, err error) {
 }
 
 // addLeases adds the TTLs of the leases that the rows refer to to the response.
-func (k *reading) noteLeases(rows []byte) error {
+func (k *keyspaceReader) addLeases(rows []byte) error {
 	leases := k.Keyspace.Leases()
 	if leases.Len() == 0 {
 		return nil
@@ -220,7 +220,7 @@ func (k *reading) noteLeases(rows []byte) error {
 }
 
 // describe adds the keyspace's description, unless the client already has it.
-func (k *reading) describe() error {
+func (k *keyspaceReader) describe() error {
 	p, users, s := k.out.Position, k.Keyspace.Auth(), k.Settings
 	p.Id = uint32(k.Keyspace.ID())
 	h := fnv.New64a()
@@ -241,7 +241,7 @@ func (k *reading) describe() error {
 	d.Users, errs[0] = encodeAll(users.Users())
 	d.Roles, errs[1] = encodeAll(users.Roles())
 	k.out.Description = d
-	k.leftBytes -= proto.Size(d)
+	k.remainingBytes -= proto.Size(d)
 	return errors.Join(errs[:]...)
 }
 
@@ -257,17 +257,17 @@ func encodeAll[M proto.Message](all []M) (encoded [][]byte, err error) {
 }
 
 // maxCopyKeys is the maximum number of keys that one Range call reads for a base snapshot.
-const copyKeys = 256
+const maxCopyKeys = 256
 
 var errTooLarge = errors.New("changes: the range exceeds the response size")
 
 // readCopy adds the next chunk of the base snapshot, with the keys as of the position's revision.
-func (k *reading) readCopy() error {
+func (k *keyspaceReader) readCopy() error {
 	p := k.out.Position
-	for limit := int64(copyKeys); p.Copying && k.current && k.leftBytes > 0; {
+	for limit := int64(maxCopyKeys); p.Copying && k.upToDate && k.remainingBytes > 0; {
 		bytes := 0
-		o := mvcc.RangeOptions{Rev: p.Revision, Limit: limit, Uncounted: true, Grow: func(n int) error {
-			if bytes += n; limit > 1 && bytes > k.leftBytes {
+		o := mvcc.RangeOptions{Rev: p.Revision, Limit: limit, SkipCount: true, Reserve: func(n int) error {
+			if bytes += n; limit > 1 && bytes > k.remainingBytes {
 				return errTooLarge
 			}
 			return nil
@@ -276,7 +276,7 @@ func (k *reading) readCopy() error {
 		if len(from) == 0 {
 			from = []byte{0}
 		}
-		found, err := k.Keyspace.KV().Range(from, []byte{0}, o)
+		result, err := k.Keyspace.KV().Range(from, []byte{0}, o)
 		switch {
 		case errors.Is(err, errTooLarge):
 			limit = max(limit/4, 1)
@@ -286,19 +286,19 @@ func (k *reading) readCopy() error {
 		case err != nil:
 			return err
 		}
-		if err := k.addCopy(found.KVs); err != nil {
+		if err := k.addCopy(result.KVs); err != nil {
 			return err
 		}
-		if n := len(found.KVs); int64(n) < limit {
+		if n := len(result.KVs); int64(n) < limit {
 			p.Copying, p.CopyFrom, k.out.Copied = false, nil, true
 		} else {
-			p.CopyFrom = append(slices.Clone(found.KVs[n-1].Key), 0)
+			p.CopyFrom = append(slices.Clone(result.KVs[n-1].Key), 0)
 		}
 	}
 	return nil
 }
 
-func (k *reading) addCopy(kvs []*mvccpb.KeyValue) (err error) {
+func (k *keyspaceReader) addCopy(kvs []*mvccpb.KeyValue) (err error) {
 	var row []byte
 	before := len(k.out.Rows)
 	for _, kv := range kvs {
@@ -307,6 +307,6 @@ func (k *reading) addCopy(kvs []*mvccpb.KeyValue) (err error) {
 		}
 		k.out.Rows = appendRow(k.out.Rows, kv.ModRevision, false, row)
 	}
-	k.leftBytes -= len(k.out.Rows) - before
-	return k.noteLeases(k.out.Rows[before:])
+	k.remainingBytes -= len(k.out.Rows) - before
+	return k.addLeases(k.out.Rows[before:])
 }

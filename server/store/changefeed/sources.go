@@ -21,16 +21,16 @@ type Barrier func(ctx context.Context, k *state.Keyspace) error
 // Sources returns the default keyspace and all other keyspaces, once the member has applied all their
 // acknowledged writes. The caller must have passed a read barrier on the default keyspace. A nil catalog has
 // no keyspaces.
-func Sources(ctx context.Context, own *state.Keyspace, catalog Catalog, barrier Barrier) ([]Source, error) {
-	all := []Source{{Name: DefaultName, Keyspace: own}}
+func Sources(ctx context.Context, defaultKeyspace *state.Keyspace, catalog Catalog, barrier Barrier) ([]Source, error) {
+	all := []Source{{Name: DefaultName, Keyspace: defaultKeyspace}}
 	if catalog == nil {
 		return all, nil
 	}
-	current, listed := map[state.GroupID]bool{state.FirstGroup: true}, map[state.KeyspaceID]bool{}
+	synced, listed := map[state.GroupID]bool{state.FirstGroup: true}, map[state.KeyspaceID]bool{}
 	for _, k := range catalog.Keyspaces() {
 		i, ready := catalog.InfoOf(k), k.Ready()
 		source := Source{Origin: catalog.Origin(k.ID()), Name: i.Name, Settings: i.Settings}
-		if ready && !current[k.Group()] {
+		if ready && !synced[k.Group()] {
 			if err := barrier(ctx, k); err != nil {
 				return nil, err
 			}
@@ -39,10 +39,10 @@ func Sources(ctx context.Context, own *state.Keyspace, catalog Catalog, barrier 
 		case catalog.Find(i.Name) != k:
 			// A snapshot, a move or a restore has replaced the keyspace in the meantime. Its origin may be
 			// wrong, and the barrier may have followed it to another group.
-		case i.Filling:
+		case i.Importing:
 			continue
 		case ready && !listed[source.Origin]: // while a move completes, the list has both the source and the target
-			source.Keyspace, current[k.Group()] = k, true
+			source.Keyspace, synced[k.Group()] = k, true
 		}
 		all, listed[source.Origin] = append(all, source), true
 	}

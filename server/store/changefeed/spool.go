@@ -71,7 +71,7 @@ func (s *spool) read(offset int64) *spoolReader {
 		from = bytes.NewReader(s.buffer)
 	}
 	left := s.sizeBytes - offset
-	return &spoolReader{from: bufio.NewReaderSize(io.NewSectionReader(from, offset, left), int(min(left, readBufferBytes)))}
+	return &spoolReader{reader: bufio.NewReaderSize(io.NewSectionReader(from, offset, left), int(min(left, readBufferBytes)))}
 }
 
 func (s *spool) close() error {
@@ -87,7 +87,7 @@ func (s *spool) close() error {
 
 // spoolReader iterates over records. key and value are valid until the next call of next.
 type spoolReader struct {
-	from       *bufio.Reader
+	reader     *bufio.Reader
 	key, value []byte
 	// err is set if next returned false because of a failure.
 	err error
@@ -95,18 +95,18 @@ type spoolReader struct {
 
 // next advances to the next record and reports whether there is one.
 func (r *spoolReader) next() bool {
-	keyBytes, err := binary.ReadUvarint(r.from)
+	keyBytes, err := binary.ReadUvarint(r.reader)
 	if errors.Is(err, io.EOF) {
 		return false
 	}
 	var valueBytes uint64
 	if err == nil {
-		valueBytes, err = binary.ReadUvarint(r.from)
+		valueBytes, err = binary.ReadUvarint(r.reader)
 	}
 	if err == nil {
 		record := slices.Grow(r.key[:0], int(keyBytes+valueBytes))[:keyBytes+valueBytes]
 		r.key, r.value = record[:keyBytes], record[keyBytes:]
-		_, err = io.ReadFull(r.from, record)
+		_, err = io.ReadFull(r.reader, record)
 	}
 	if err != nil {
 		r.err = fmt.Errorf("read a temporary file: %w", err)

@@ -76,7 +76,7 @@ func TestBatchSharesValues(t *testing.T) {
 	}
 }
 
-func TestBatchDropsRangesThatHoldNothing(t *testing.T) {
+func TestBatchDropsEmptyRanges(t *testing.T) {
 	b := NewBatch()
 	b.DeleteRange(Meta, []byte("b"), []byte("b"))
 	b.DeleteRange(Meta, []byte("b"), []byte("a"))

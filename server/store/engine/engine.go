@@ -35,7 +35,7 @@ var ErrClosed = errors.New("engine: closed")
 
 // ErrNoSpace is wrapped by the error that Defragment returns if it changed nothing because it would have
 // filled the volume.
-var ErrNoRoom = errors.New("not enough free disk space to defragment")
+var ErrNoSpace = errors.New("not enough free disk space to defragment")
 
 // Reader reads from one consistent view. All methods are safe for concurrent use.
 type Reader interface {
@@ -78,10 +78,10 @@ func (s Size) CountedBytes() int64 {
 }
 
 // MaxGetManyBytes is how many bytes of values GetMany copies before it returns.
-const ManyBytes = 4 << 20
+const MaxGetManyBytes = 4 << 20
 
 // MaxScanStepBytes is how many bytes of rows ScanStep reads before it returns.
-const StepBytes = 512 << 10
+const MaxScanStepBytes = 512 << 10
 
 // Part produces one partition of the rows for Load by calling put for each row in ascending order. put does
 // not retain the key or value. If put returns an error, the Part must return, because another part may have

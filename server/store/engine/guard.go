@@ -5,7 +5,7 @@ import "errors"
 // ReportCorruption wraps an opener so that its engines call report whenever an operation finds corrupt data.
 // Failing the request is not enough in that case: the member must stop. report may be called repeatedly and
 // concurrently.
-func Guard(o Opener, report func(error)) Opener {
+func ReportCorruption(o Opener, report func(error)) Opener {
 	return guardedOpener{o, guard{report}}
 }
 

@@ -7,39 +7,39 @@ import (
 )
 
 // failingEngine returns the same error from every call.
-type failing struct{ err error }
+type failingEngine struct{ err error }
 
-func (f failing) Get(Space, []byte) ([]byte, bool, error)                  { return nil, false, f.err }
-func (f failing) GetMany(Space, [][]byte, [][]byte, *Scratch) (int, error) { return 0, f.err }
-func (f failing) Apply(*Batch) error                                       { return f.err }
-func (f failing) Flush() error                                             { return f.err }
-func (f failing) FlushCostBytes() int64                                    { return 0 }
-func (f failing) InMemory() bool                                           { return false }
-func (f failing) Size(int64) Size                                          { return Size{} }
-func (f failing) Defragment(int64) error                                   { return f.err }
-func (f failing) Close() error                                             { return nil }
-func (f failing) Snapshot() (Snapshot, error)                              { return f, nil }
-func (f failing) Name() string                                             { return "failing" }
-func (f failing) Open(string) (Engine, error)                              { return f, nil }
-func (f failing) Load(Space, ...Part) error {
+func (f failingEngine) Get(Space, []byte) ([]byte, bool, error)                  { return nil, false, f.err }
+func (f failingEngine) GetMany(Space, [][]byte, [][]byte, *Scratch) (int, error) { return 0, f.err }
+func (f failingEngine) Apply(*Batch) error                                       { return f.err }
+func (f failingEngine) Flush() error                                             { return f.err }
+func (f failingEngine) FlushCostBytes() int64                                    { return 0 }
+func (f failingEngine) InMemory() bool                                           { return false }
+func (f failingEngine) Size(int64) Size                                          { return Size{} }
+func (f failingEngine) Defragment(int64) error                                   { return f.err }
+func (f failingEngine) Close() error                                             { return nil }
+func (f failingEngine) Snapshot() (Snapshot, error)                              { return f, nil }
+func (f failingEngine) Name() string                                             { return "failing" }
+func (f failingEngine) Open(string) (Engine, error)                              { return f, nil }
+func (f failingEngine) Load(Space, ...Part) error {
 	return f.err
 }
-func (f failing) Scan(Space, []byte, []byte, func(key, value []byte) (bool, error)) error {
+func (f failingEngine) Scan(Space, []byte, []byte, func(key, value []byte) (bool, error)) error {
 	return f.err
 }
 
-func (f failing) ScanStep(Space, []byte, []byte, int, func(key, value []byte) error) ([]byte, error) {
+func (f failingEngine) ScanStep(Space, []byte, []byte, int, func(key, value []byte) error) ([]byte, error) {
 	return nil, f.err
 }
 
 // Corruption found by any method is reported. Other errors are only returned.
-func TestGuard(t *testing.T) {
+func TestReportCorruption(t *testing.T) {
 	for _, c := range []struct {
 		err  error
 		want int
 	}{{fmt.Errorf("block 7: %w", ErrCorrupt), 1}, {errors.New("no memory"), 0}, {nil, 0}} {
 		reported := 0
-		e, err := Guard(failing{c.err}, func(err error) {
+		e, err := ReportCorruption(failingEngine{c.err}, func(err error) {
 			if !errors.Is(err, c.err) {
 				t.Errorf("told of %v instead of %v", err, c.err)
 			}

@@ -6,7 +6,7 @@ import (
 )
 
 // loadBatchBytes is the batch size of LoadInBatches.
-const loadBytes = 1 << 20
+const loadBatchBytes = 1 << 20
 
 // LoadInBatches implements Engine.Load with ordinary batches. Engines use it if they have no faster method or
 // are not empty.
@@ -19,7 +19,7 @@ func LoadInBatches(e Engine, s Space, parts ...Part) error {
 		}
 		last = append(last[:0], key...)
 		b.Put(s, key, value)
-		if b.SizeBytes() < loadBytes {
+		if b.SizeBytes() < loadBatchBytes {
 			return nil
 		}
 		err := e.Apply(b)

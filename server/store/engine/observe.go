@@ -9,10 +9,10 @@ import (
 // synchronously with the operation.
 type Observer interface {
 	// Applied is called after each Apply.
-	Applied(took time.Duration)
+	Applied(duration time.Duration)
 	// DefragmentBegins and DefragmentEnds are called before and after each Defragment.
 	DefragmentBegins()
-	DefragmentEnds(took time.Duration)
+	DefragmentEnds(duration time.Duration)
 	// SnapshotOpened and SnapshotClosed are called once for each snapshot.
 	SnapshotOpened()
 	SnapshotClosed()
@@ -41,17 +41,17 @@ type observedEngine struct {
 }
 
 func (e observedEngine) Apply(b *Batch) error {
-	begin := time.Now()
+	start := time.Now()
 	err := e.Engine.Apply(b)
-	e.o.Applied(time.Since(begin))
+	e.o.Applied(time.Since(start))
 	return err
 }
 
 func (e observedEngine) Defragment(rowBytes int64) error {
 	e.o.DefragmentBegins()
-	begin := time.Now()
+	start := time.Now()
 	err := e.Engine.Defragment(rowBytes)
-	e.o.DefragmentEnds(time.Since(begin))
+	e.o.DefragmentEnds(time.Since(start))
 	return err
 }
 

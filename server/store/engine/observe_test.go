@@ -8,26 +8,28 @@ import (
 )
 
 // recordingObserver records the calls that it receives.
-type diary struct{ lines []string }
+type recordingObserver struct{ lines []string }
 
-func (d *diary) add(line string, took time.Duration) {
-	if took < 0 {
+func (d *recordingObserver) add(line string, duration time.Duration) {
+	if duration < 0 {
 		line += " backwards"
 	}
 	d.lines = append(d.lines, line)
 }
 
-func (d *diary) Applied(took time.Duration)        { d.add("applied", took) }
-func (d *diary) DefragmentBegins()                 { d.add("defragment begins", 0) }
-func (d *diary) DefragmentEnds(took time.Duration) { d.add("defragment ends", took) }
-func (d *diary) SnapshotOpened()                   { d.add("view opened", 0) }
-func (d *diary) SnapshotClosed()                   { d.add("view closed", 0) }
+func (d *recordingObserver) Applied(duration time.Duration) { d.add("applied", duration) }
+func (d *recordingObserver) DefragmentBegins()              { d.add("defragment begins", 0) }
+func (d *recordingObserver) DefragmentEnds(duration time.Duration) {
+	d.add("defragment ends", duration)
+}
+func (d *recordingObserver) SnapshotOpened() { d.add("view opened", 0) }
+func (d *recordingObserver) SnapshotClosed() { d.add("view closed", 0) }
 
 // An observer is notified of all calls, including failed ones, and only once when a snapshot is closed.
 func TestObserve(t *testing.T) {
 	for _, fails := range []error{nil, fmt.Errorf("disk on fire")} {
-		d := &diary{}
-		e, err := Observe(failing{fails}, d).Open("")
+		d := &recordingObserver{}
+		e, err := Observe(failingEngine{fails}, d).Open("")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -12,7 +12,7 @@ type Scratch struct {
 }
 
 // Alloc returns n bytes with undefined contents. A nil Scratch allocates new memory.
-func (s *Scratch) Take(n int) []byte {
+func (s *Scratch) Alloc(n int) []byte {
 	if s == nil {
 		return make([]byte, n)
 	}

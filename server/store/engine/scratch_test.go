@@ -10,7 +10,7 @@ func TestScratch(t *testing.T) {
 	for round := range 3 {
 		taken := make([][]byte, len(sizes))
 		for i, n := range sizes {
-			if taken[i] = s.Take(n); len(taken[i]) != n {
+			if taken[i] = s.Alloc(n); len(taken[i]) != n {
 				t.Fatalf("got %d bytes, want %d", len(taken[i]), n)
 			}
 			for j := range taken[i] {
@@ -28,14 +28,14 @@ func TestScratch(t *testing.T) {
 	}
 	if n := testing.AllocsPerRun(10, func() {
 		for _, n := range sizes {
-			s.Take(n)
+			s.Alloc(n)
 		}
 		s.Reset()
 	}); n != 0 {
 		t.Errorf("%v allocations with memory that is there", n)
 	}
 	for range 3 {
-		s.Take(maxScratchBytes / 2)
+		s.Alloc(maxScratchBytes / 2)
 	}
 	s.Reset()
 	kept := 0
@@ -45,7 +45,7 @@ func TestScratch(t *testing.T) {
 	if kept > maxScratchBytes {
 		t.Errorf("%d bytes are kept", kept)
 	}
-	if b := (*Scratch)(nil).Take(3); len(b) != 3 {
+	if b := (*Scratch)(nil).Alloc(3); len(b) != 3 {
 		t.Errorf("nil gives %d bytes, want 3", len(b))
 	}
 }

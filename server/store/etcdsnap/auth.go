@@ -14,7 +14,7 @@ import (
 )
 
 // authRows returns the bucket rows for the users, the roles and the authentication state.
-func authRows(s *state.Snapshot) ([]rowPut, error) {
+func authRows(s *state.Snapshot) ([]bucketRow, error) {
 	a, err := auth.Open(s, s.Prefix)
 	if err != nil {
 		return nil, err
@@ -22,12 +22,12 @@ func authRows(s *state.Snapshot) ([]rowPut, error) {
 	return usersRows(a.Enabled(), a.Revision(), a.Users(), a.Roles())
 }
 
-func usersRows(isEnabled bool, revision uint64, users []*authpb.User, roles []*authpb.Role) ([]rowPut, error) {
+func usersRows(isEnabled bool, revision uint64, users []*authpb.User, roles []*authpb.Role) ([]bucketRow, error) {
 	enabled := []byte{0}
 	if isEnabled {
 		enabled[0] = 1
 	}
-	puts := []rowPut{
+	puts := []bucketRow{
 		{bucketAuth, authEnabled, enabled},
 		{bucketAuth, authRevision, uint64Bytes(revision)},
 	}
@@ -36,20 +36,20 @@ func usersRows(isEnabled bool, revision uint64, users []*authpb.User, roles []*a
 		if err != nil {
 			return nil, fmt.Errorf("encode user %q: %w", u.Name, err)
 		}
-		puts = append(puts, rowPut{bucketAuthUsers, u.Name, v})
+		puts = append(puts, bucketRow{bucketAuthUsers, u.Name, v})
 	}
 	for _, r := range roles {
 		v, err := proto.Marshal(r)
 		if err != nil {
 			return nil, fmt.Errorf("encode role %q: %w", r.Name, err)
 		}
-		puts = append(puts, rowPut{bucketAuthRoles, r.Name, v})
+		puts = append(puts, bucketRow{bucketAuthRoles, r.Name, v})
 	}
 	return puts, nil
 }
 
 // copyAuth adds the users and roles to the batch.
-func (c *copier) auth(tx *bbolt.Tx) error {
+func (c *copier) copyAuth(tx *bbolt.Tx) error {
 	b := tx.Bucket(bucketAuth)
 	if b == nil {
 		return nil
@@ -90,12 +90,12 @@ func readUsers(tx *bbolt.Tx) ([]*authpb.User, error) {
 }
 
 // namedMessage is a protobuf message that is stored under its name.
-type named interface {
+type namedMessage interface {
 	proto.Message
 	GetName() []byte
 }
 
-func readMessages[M named](b *bbolt.Bucket, make func() M) (all []M, err error) {
+func readMessages[M namedMessage](b *bbolt.Bucket, make func() M) (all []M, err error) {
 	if b == nil {
 		return nil, nil
 	}
@@ -107,7 +107,7 @@ func readMessages[M named](b *bbolt.Bucket, make func() M) (all []M, err error) 
 	return all, err
 }
 
-func decodeNamed(name, value []byte, m named) error {
+func decodeNamed(name, value []byte, m namedMessage) error {
 	if err := proto.Unmarshal(value, m); err != nil {
 		return fmt.Errorf("%q: %w: %w", name, err, engine.ErrCorrupt)
 	}

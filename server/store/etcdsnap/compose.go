@@ -17,7 +17,7 @@ import (
 )
 
 // KeyspaceData is the content of a keyspace at one revision, without its history.
-type Parts struct {
+type KeyspaceData struct {
 	Revision int64
 	// Rows calls put with the encoded mvccpb.KeyValue of each key, in revision order.
 	Rows         func(put func(rev int64, row []byte) error) error
@@ -29,7 +29,7 @@ type Parts struct {
 }
 
 // CompactRevision returns the compact revision that Compose records, or 0 for none.
-func (p *Parts) CompactRevision() int64 {
+func (p *KeyspaceData) CompactRevision() int64 {
 	if p.Revision <= 1 { // nothing was ever written
 		return 0
 	}
@@ -38,20 +38,20 @@ func (p *Parts) CompactRevision() int64 {
 
 // Compose writes a snapshot file, followed by its SHA-256 hash. It calls p.Rows once. After an error, the
 // file is incomplete.
-func Compose(ctx context.Context, path string, p Parts) error {
-	small, err := usersRows(p.AuthEnabled, p.AuthRevision, p.Users, p.Roles)
+func Compose(ctx context.Context, path string, p KeyspaceData) error {
+	metadata, err := usersRows(p.AuthEnabled, p.AuthRevision, p.Users, p.Roles)
 	if err != nil {
 		return err
 	}
-	small = append(small, rowPut{bucketMeta, metaStorageVersion, []byte(StorageVersion)})
+	metadata = append(metadata, bucketRow{bucketMeta, metaStorageVersion, []byte(StorageVersion)})
 	if rev := p.CompactRevision(); rev > 0 {
-		small = append(small, rowPut{bucketMeta, metaScheduled, appendRevision(nil, rev)}, rowPut{bucketMeta, metaFinished, appendRevision(nil, rev)})
+		metadata = append(metadata, bucketRow{bucketMeta, metaScheduled, appendRevision(nil, rev)}, bucketRow{bucketMeta, metaFinished, appendRevision(nil, rev)})
 	}
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(p.write(ctx, f, small), f.Close()); err != nil {
+	if err := errors.Join(p.write(ctx, f, metadata), f.Close()); err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
 	return nil
@@ -59,7 +59,7 @@ func Compose(ctx context.Context, path string, p Parts) error {
 
 // write writes the pages in one pass, fills in the meta pages, and rereads the file to compute its SHA-256
 // hash.
-func (p *Parts) write(ctx context.Context, f *os.File, small []rowPut) error {
+func (p *KeyspaceData) write(ctx context.Context, f *os.File, metadata []bucketRow) error {
 	w := newTreeWriter(pageBytes, false)
 	w.out = make([]byte, metaPages*pageBytes)
 	flush := func() error {
@@ -74,7 +74,7 @@ func (p *Parts) write(ctx context.Context, f *os.File, small []rowPut) error {
 		return flush()
 	}
 	l, err := source{
-		small: small,
+		metadata: metadata,
 		leases: func(fn func(lease.Lease) error) error {
 			return p.eachLease(func(l lease.Lease) error { return flushIfFull(fn(l)) })
 		},
@@ -99,7 +99,7 @@ func (p *Parts) write(ctx context.Context, f *os.File, small []rowPut) error {
 	return err
 }
 
-func (p *Parts) eachLease(fn func(lease.Lease) error) error {
+func (p *KeyspaceData) eachLease(fn func(lease.Lease) error) error {
 	for _, l := range slices.SortedFunc(slices.Values(p.Leases), func(a, b lease.Lease) int { return cmp.Compare(uint64(a.ID), uint64(b.ID)) }) {
 		if err := fn(l); err != nil {
 			return err
@@ -109,7 +109,7 @@ func (p *Parts) eachLease(fn func(lease.Lease) error) error {
 }
 
 // eachKey calls fn for each row with its bucket key, assigning sub-revisions within each revision.
-func (p *Parts) eachKey(fn func(key, row []byte) error) error {
+func (p *KeyspaceData) eachKey(fn func(key, row []byte) error) error {
 	var key []byte
 	var last int64
 	var sub uint64

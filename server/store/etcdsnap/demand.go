@@ -15,7 +15,7 @@ import (
 )
 
 // Requirements describes the resources that a member needs to hold a file's contents.
-type Demand struct {
+type Requirements struct {
 	// Revision is the latest revision.
 	Revision int64
 	// Rows is the number of key revisions, and RowBytes is their total size.
@@ -23,17 +23,17 @@ type Demand struct {
 	Leases         int
 	// RowsWithMissingLease is the number of revisions whose lease is not in the file. During an import, each
 	// may use as much memory as a lease.
-	Leaseless int
+	RowsWithMissingLease int
 	// AuthBytes is the size of the users and roles; see auth.State.SizeBytes.
-	RightsBytes int
+	AuthBytes int
 }
 
 // errAuthLimitReached stops the scan of users and roles.
-var errEnough = errors.New("enough")
+var errAuthLimitReached = errors.New("enough")
 
 // Requirements scans the whole file, keeping only a small part of it in memory. If AuthBytes exceeds
 // maxAuthBytes, not all users and roles were counted.
-func (f *File) Demand(mostRightsBytes int) (d Demand, err error) {
+func (f *File) Requirements(maxAuthBytes int) (d Requirements, err error) {
 	err = f.view(func(tx *bbolt.Tx) error {
 		c, err := readContents(tx)
 		if err != nil {
@@ -46,13 +46,13 @@ func (f *File) Demand(mostRightsBytes int) (d Demand, err error) {
 			d.RowBytes += int64(len(k) + len(v))
 			id, err := checkRow(k, v)
 			if id != 0 && (leases == nil || leases.Get(leaseKey(id)) == nil) {
-				d.Leaseless++
+				d.RowsWithMissingLease++
 			}
 			return err
 		})
 		err2 := f.eachRow(tx, bucketLease, func(_, _ []byte) error { d.Leases++; return nil })
 		var err3 error
-		d.RightsBytes, err3 = f.rightsBytes(tx, mostRightsBytes)
+		d.AuthBytes, err3 = f.authBytes(tx, maxAuthBytes)
 		return errors.Join(err1, err2, err3)
 	})
 	return d, err
@@ -60,40 +60,40 @@ func (f *File) Demand(mostRightsBytes int) (d Demand, err error) {
 
 // checkRow rejects a row whose revisions or version no store could have produced, because the store later
 // does arithmetic on them. It returns the key's lease.
-func checkRow(at, row []byte) (lease.ID, error) {
-	main, err := revisionMain(at)
+func checkRow(revisionKey, row []byte) (lease.ID, error) {
+	main, err := revisionMain(revisionKey)
 	if err != nil {
 		return 0, err
 	}
 	var kv mvccpb.KeyValue
 	if err := mvcc.DecodeRow(row, &kv); err != nil {
-		return 0, fmt.Errorf("revision %x: %w", at, err)
+		return 0, fmt.Errorf("revision %x: %w", revisionKey, err)
 	}
-	deleted := len(at) > revisionBytes
+	deleted := len(revisionKey) > revisionBytes
 	if len(kv.Key) == 0 || deleted { // a revision without a key comes from a restore with a revision bump
 		if kv.Lease != 0 {
-			return 0, fmt.Errorf("revision %x has a lease, but no live key: %w", at, engine.ErrCorrupt)
+			return 0, fmt.Errorf("revision %x has a lease, but no live key: %w", revisionKey, engine.ErrCorrupt)
 		}
 		return 0, nil
 	}
 	if kv.ModRevision != main || kv.CreateRevision < 0 || kv.CreateRevision > main || kv.Version < 0 || kv.Version > main {
-		return 0, fmt.Errorf("revision %x has an inconsistent mod revision %d or version %d: %w", at, kv.ModRevision, kv.Version, engine.ErrCorrupt)
+		return 0, fmt.Errorf("revision %x has an inconsistent mod revision %d or version %d: %w", revisionKey, kv.ModRevision, kv.Version, engine.ErrCorrupt)
 	}
 	return lease.ID(kv.Lease), nil
 }
 
 // authBytes measures the users and roles, and stops once their size exceeds limit.
-func (f *File) rightsBytes(tx *bbolt.Tx, most int) (int, error) {
+func (f *File) authBytes(tx *bbolt.Tx, limit int) (int, error) {
 	var s auth.Sizer
 	size := 0
 	count := func(bucket []byte, add func(name, value []byte) error) error {
 		return f.eachRow(tx, bucket, func(k, v []byte) error {
-			if size = s.Bytes() + len(v); size > most { // do not even decode an oversized row
-				return errEnough
+			if size = s.Bytes() + len(v); size > limit { // do not even decode an oversized row
+				return errAuthLimitReached
 			}
 			err := add(k, v)
-			if size = s.Bytes(); err == nil && size > most {
-				return errEnough
+			if size = s.Bytes(); err == nil && size > limit {
+				return errAuthLimitReached
 			}
 			return err
 		})
@@ -112,7 +112,7 @@ func (f *File) rightsBytes(tx *bbolt.Tx, most int) (int, error) {
 			return err
 		})
 	}
-	if errors.Is(err, errEnough) {
+	if errors.Is(err, errAuthLimitReached) {
 		err = nil
 	}
 	return size, err
@@ -125,7 +125,7 @@ func (f *File) eachRow(tx *bbolt.Tx, bucket []byte, fn func(k, v []byte) error) 
 		return nil
 	}
 	return b.ForEach(func(k, v []byte) error {
-		if err := f.rest(len(k) + len(v)); err != nil {
+		if err := f.maybePause(len(k) + len(v)); err != nil {
 			return err
 		}
 		return fn(k, v)

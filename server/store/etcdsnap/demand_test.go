@@ -12,21 +12,21 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-func TestDemand(t *testing.T) {
+func TestRequirements(t *testing.T) {
 	s := newFullStore(t)
 	f := open(t, s.file(), HashRequired)
-	d, err := f.Demand(1 << 20)
-	want := Demand{Revision: s.KV().Rev(), Rows: d.Rows, RowBytes: d.RowBytes, Leases: 2, RightsBytes: s.Auth().SizeBytes()}
+	d, err := f.Requirements(1 << 20)
+	want := Requirements{Revision: s.KV().Rev(), Rows: d.Rows, RowBytes: d.RowBytes, Leases: 2, AuthBytes: s.Auth().SizeBytes()}
 	if err != nil || d != want || d.Rows < 12 || d.RowBytes < 12*revisionBytes {
 		t.Errorf("got %+v, want %+v: %v", d, want, err)
 	}
-	if d, err := f.Demand(20); err != nil || d.RightsBytes <= 20 {
-		t.Errorf("users and roles take %d bytes, and 20 are allowed: %v", d.RightsBytes, err)
+	if d, err := f.Requirements(20); err != nil || d.AuthBytes <= 20 {
+		t.Errorf("users and roles take %d bytes, and 20 are allowed: %v", d.AuthBytes, err)
 	}
 }
 
 // A small file can have users that would take all of a member's memory.
-func TestDemandOfManyUsersWithManyRanges(t *testing.T) {
+func TestRequirementsOfManyUsersWithManyRanges(t *testing.T) {
 	f := open(t, bolt(t, func(tx *bbolt.Tx) error {
 		roles, err1 := tx.CreateBucket(bucketAuthRoles)
 		users, err2 := tx.CreateBucket(bucketAuthUsers)
@@ -49,12 +49,12 @@ func TestDemandOfManyUsersWithManyRanges(t *testing.T) {
 		}
 		return err
 	}), HashSkipped)
-	if d, err := f.Demand(1 << 20); err != nil || d.RightsBytes <= 1<<20 {
-		t.Errorf("a million ranges take %d bytes: %v", d.RightsBytes, err)
+	if d, err := f.Requirements(1 << 20); err != nil || d.AuthBytes <= 1<<20 {
+		t.Errorf("a million ranges take %d bytes: %v", d.AuthBytes, err)
 	}
 }
 
-func TestRowsOfNoStore(t *testing.T) {
+func TestImpossibleRowsAreRejected(t *testing.T) {
 	for name, kv := range map[string]*mvccpb.KeyValue{
 		"the newest version":  {Key: []byte("k"), CreateRevision: 2, ModRevision: 5, Version: 1<<63 - 1},
 		"another revision":    {Key: []byte("k"), CreateRevision: 2, ModRevision: 4, Version: 1},
@@ -65,7 +65,7 @@ func TestRowsOfNoStore(t *testing.T) {
 			v, err := proto.Marshal(kv)
 			return errors.Join(err, tx.Bucket(bucketKey).Put(appendRevision(nil, 5), v))
 		}), HashSkipped)
-		if _, err := f.Demand(0); !errors.Is(err, engine.ErrCorrupt) {
+		if _, err := f.Requirements(0); !errors.Is(err, engine.ErrCorrupt) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -80,7 +80,7 @@ func TestLeaseWithoutALiveKey(t *testing.T) {
 			v, err := proto.Marshal(&mvccpb.KeyValue{Key: c.key, Lease: 7})
 			return errors.Join(err, tx.Bucket(bucketKey).Put(c.at, v))
 		}), HashSkipped)
-		if _, err := f.Demand(0); !errors.Is(err, engine.ErrCorrupt) {
+		if _, err := f.Requirements(0); !errors.Is(err, engine.ErrCorrupt) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -65,7 +65,7 @@ var (
 const (
 	// hashBytes is the length of the SHA-256 hash at the end of a snapshot. A file has a hash if its size is
 	// a multiple of sectorBytes plus hashBytes.
-	sumBytes    = sha256.Size
+	hashBytes   = sha256.Size
 	sectorBytes = 512
 
 	// batchBytes limits the size of one batch in CopyTo.

@@ -13,11 +13,11 @@ import (
 )
 
 // exportChunkBytes is the approximate size of the rows that Export passes to put in one call.
-const fillBytes = 32 << 10
+const exportChunkBytes = 32 << 10
 
 // Export calls put, in chunks, with everything that CopyTo would copy: the key revisions in order, and the
 // engine.Meta rows for a keyspace with the given prefix. put must not retain its arguments.
-func (f *File) Fill(prefix engine.Prefix, put func(revisions []mvcc.Row, others *engine.Batch) error) error {
+func (f *File) Export(prefix engine.Prefix, put func(revisions []mvcc.Row, others *engine.Batch) error) error {
 	return f.view(func(tx *bbolt.Tx) error {
 		c := copier{prefix: prefix, batch: engine.NewBatch(), store: func(b *engine.Batch) error { return put(nil, b) }}
 		var err error
@@ -25,37 +25,37 @@ func (f *File) Fill(prefix engine.Prefix, put func(revisions []mvcc.Row, others 
 			return err
 		}
 		c.contents.Compaction.Stage(c.batch, prefix)
-		if err := c.auth(tx); err != nil {
+		if err := c.copyAuth(tx); err != nil {
 			return err
 		}
-		if err := c.leases(tx); err != nil {
+		if err := c.copyLeases(tx); err != nil {
 			return err
 		}
 		if err := c.flush(); err != nil {
 			return err
 		}
-		free, err := f.lostHolders(tx)
+		detach, err := f.rowsWithMissingLease(tx)
 		if err != nil {
 			return err
 		}
-		f.leaseless = len(free)
-		return fillKeys(tx, free, put)
+		f.keysWithMissingLease = len(detach)
+		return exportKeys(tx, detach, put)
 	})
 }
 
 // exportKeys passes the key revisions to put. The rows in detach are stripped of their lease.
-func fillKeys(tx *bbolt.Tx, free map[string]bool, put func([]mvcc.Row, *engine.Batch) error) error {
+func exportKeys(tx *bbolt.Tx, detach map[string]bool, put func([]mvcc.Row, *engine.Batch) error) error {
 	var part []mvcc.Row
 	size, none := 0, engine.NewBatch()
 	err := tx.Bucket(bucketKey).ForEach(func(k, v []byte) error {
-		if free[string(k)] {
+		if detach[string(k)] {
 			var err error
 			if v, err = withoutLease(v); err != nil {
 				return fmt.Errorf("revision %x: %w", k, err)
 			}
 		}
 		part = append(part, mvcc.Row{Key: k, Value: v})
-		if size += len(k) + len(v); size < fillBytes {
+		if size += len(k) + len(v); size < exportChunkBytes {
 			return nil
 		}
 		err := put(part, none)
@@ -69,10 +69,10 @@ func fillKeys(tx *bbolt.Tx, free map[string]bool, put func([]mvcc.Row, *engine.B
 }
 
 // rowsWithMissingLease returns the latest rows of the live keys whose lease is not in the file.
-func (f *File) lostHolders(tx *bbolt.Tx) (map[string]bool, error) {
-	leases, held := tx.Bucket(bucketLease), map[string][]byte{}
+func (f *File) rowsWithMissingLease(tx *bbolt.Tx) (map[string]bool, error) {
+	leases, attached := tx.Bucket(bucketLease), map[string][]byte{}
 	err := tx.Bucket(bucketKey).ForEach(func(k, v []byte) error {
-		if err := f.rest(len(k) + len(v)); err != nil {
+		if err := f.maybePause(len(k) + len(v)); err != nil {
 			return err
 		}
 		var kv mvccpb.KeyValue
@@ -80,14 +80,14 @@ func (f *File) lostHolders(tx *bbolt.Tx) (map[string]bool, error) {
 			return fmt.Errorf("revision %x: %w", k, err)
 		}
 		if kv.Lease != 0 && (leases == nil || leases.Get(leaseKey(lease.ID(kv.Lease))) == nil) {
-			held[string(kv.Key)] = bytes.Clone(k)
-		} else if len(held) > 0 {
-			delete(held, string(kv.Key)) // the key was overwritten or deleted
+			attached[string(kv.Key)] = bytes.Clone(k)
+		} else if len(attached) > 0 {
+			delete(attached, string(kv.Key)) // the key was overwritten or deleted
 		}
 		return nil
 	})
-	rows := make(map[string]bool, len(held))
-	for _, row := range held {
+	rows := make(map[string]bool, len(attached))
+	for _, row := range attached {
 		rows[string(row)] = true
 	}
 	return rows, err

@@ -16,9 +16,9 @@ import (
 )
 
 // openUntrusted opens a file as a member opens a client's upload.
-func foreign(t *testing.T, path string, check HashCheck, rowBytes int) (*File, error) {
+func openUntrusted(t *testing.T, path string, check HashCheck, rowBytes int) (*File, error) {
 	t.Helper()
-	f, err := OpenForeign(path, check, rowBytes, nil)
+	f, err := OpenUntrusted(path, check, rowBytes, nil)
 	if err == nil {
 		t.Cleanup(func() { _ = f.Close() })
 	}
@@ -46,7 +46,7 @@ func TestCircularPagesWithTheRightHash(t *testing.T) {
 		s.put("k", strings.Repeat("v", 1000), 0)
 	}
 	path := s.file()
-	if _, err := foreign(t, path, HashRequired, 2000); err != nil {
+	if _, err := openUntrusted(t, path, HashRequired, 2000); err != nil {
 		t.Fatalf("the file as it was made: %v", err)
 	}
 	size, root := pageSizeOf(t, path)
@@ -59,9 +59,9 @@ func TestCircularPagesWithTheRightHash(t *testing.T) {
 		t.Fatal("the bucket has one page only")
 	}
 	binary.LittleEndian.PutUint64(branch[branch.element(0)+8:], root) // it is its own child
-	sum := sha256.Sum256(content[:len(content)-sumBytes])
-	copy(content[len(content)-sumBytes:], sum[:])
-	if _, err := foreign(t, writeFile(t, content), HashRequired, 0); !errors.Is(err, errPage) {
+	sum := sha256.Sum256(content[:len(content)-hashBytes])
+	copy(content[len(content)-hashBytes:], sum[:])
+	if _, err := openUntrusted(t, writeFile(t, content), HashRequired, 0); !errors.Is(err, errCorruptPage) {
 		t.Errorf("a page that is its own child: %v", err)
 	}
 }
@@ -89,7 +89,7 @@ func TestEmptyLeaves(t *testing.T) {
 		}
 		binary.LittleEndian.PutUint16(leaf[10:], 0) // its count
 	}
-	if _, err := foreign(t, writeFile(t, content), HashSkipped, 0); !errors.Is(err, errPage) {
+	if _, err := openUntrusted(t, writeFile(t, content), HashSkipped, 0); !errors.Is(err, errCorruptPage) {
 		t.Errorf("leaves without rows: %v", err)
 	}
 }
@@ -109,12 +109,12 @@ func TestPagesOfAnySize(t *testing.T) {
 		t.Fatal(err)
 	}
 	sum := sha256.Sum256(content)
-	if _, err := foreign(t, writeFile(t, append(content, sum[:]...)), HashRequired, 0); !errors.Is(err, errPage) {
+	if _, err := openUntrusted(t, writeFile(t, append(content, sum[:]...)), HashRequired, 0); !errors.Is(err, errCorruptPage) {
 		t.Errorf("pages of %d bytes: %v", 2*maxPageBytes, err)
 	}
 }
 
-func TestForeignPages(t *testing.T) {
+func TestUntrustedPages(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		fill func(tx *bbolt.Tx) error
@@ -123,17 +123,17 @@ func TestForeignPages(t *testing.T) {
 		{"a small bucket inside a bucket", func(tx *bbolt.Tx) error {
 			_, err := tx.Bucket(bucketMeta).CreateBucket([]byte("inner"))
 			return err
-		}, errPage},
+		}, errCorruptPage},
 		{"a large bucket inside a bucket", func(tx *bbolt.Tx) error {
 			b, err := tx.Bucket(bucketMeta).CreateBucket([]byte("inner"))
 			return errors.Join(err, b.Put([]byte("k"), make([]byte, 8000)))
-		}, errPage},
+		}, errCorruptPage},
 		{"a long row", func(tx *bbolt.Tx) error {
 			return tx.Bucket(bucketKey).Put(appendRevision(nil, 2), make([]byte, 10_000))
-		}, errLongRow},
+		}, errRowTooLong},
 		{"a very long row", func(tx *bbolt.Tx) error {
 			return tx.Bucket(bucketKey).Put(appendRevision(nil, 2), make([]byte, 100_000))
-		}, errLongRow},
+		}, errRowTooLong},
 		{"rows that are just short enough", func(tx *bbolt.Tx) error {
 			for i := range int64(9) {
 				if err := tx.Bucket(bucketKey).Put(appendRevision(nil, i), make([]byte, 9000-revisionBytes)); err != nil {
@@ -143,7 +143,7 @@ func TestForeignPages(t *testing.T) {
 			return nil
 		}, nil},
 	} {
-		if _, err := foreign(t, bolt(t, c.fill), HashSkipped, 9000); !errors.Is(err, c.want) {
+		if _, err := openUntrusted(t, bolt(t, c.fill), HashSkipped, 9000); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, err, c.want)
 		}
 	}
@@ -156,7 +156,7 @@ func TestAlarmsAreNotRestored(t *testing.T) {
 	f := open(t, s.file(), HashRequired)
 	restored, imported := newEngine(t), newEngine(t)
 	_, err := f.CopyTo(t.Context(), restored, testPrefix, 0, nil)
-	err = errors.Join(err, f.Fill(testPrefix, func(_ []mvcc.Row, others *engine.Batch) error { return imported.Apply(others) }))
+	err = errors.Join(err, f.Export(testPrefix, func(_ []mvcc.Row, others *engine.Batch) error { return imported.Apply(others) }))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -49,7 +49,7 @@ var (
 )
 
 // detectFormat returns the format of a file that begins with header, or the zero format.
-func formatOf(header []byte) format {
+func detectFormat(header []byte) format {
 	for _, f := range formats {
 		if len(header) > f.offset && bytes.HasPrefix(header[f.offset:], []byte(f.magic)) {
 			return f
@@ -60,13 +60,13 @@ func formatOf(header []byte) format {
 
 // rejectOtherFormat returns an error that names the format of a non-bbolt file, which would otherwise be
 // reported as corrupt.
-func refuseOtherFormat(file io.ReaderAt) error {
+func rejectOtherFormat(file io.ReaderAt) error {
 	header := make([]byte, headerBytes)
 	n, err := file.ReadAt(header, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return unnamed{err}
+		return pathlessError{err}
 	}
-	switch f := formatOf(header[:n]); {
+	switch f := detectFormat(header[:n]); {
 	case f == formatBolt, f == format{}:
 		return nil
 	case f.advice != "":

@@ -48,7 +48,7 @@ func FuzzOpenDamaged(f *testing.F) {
 	f.Add(uint32(0), uint64(0))
 	f.Add(uint32(4096*2+8), uint64(1))
 	f.Add(uint32(4096*3+16), uint64(0xff00ff00))
-	f.Add(uint32(len(good)-sumBytes), uint64(1))
+	f.Add(uint32(len(good)-hashBytes), uint64(1))
 	f.Fuzz(func(t *testing.T, offset uint32, xor uint64) {
 		bad := bytes.Clone(good)
 		at := int(offset) % len(bad)
@@ -76,7 +76,7 @@ func FuzzOpen(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		path := writeFile(t, b)
 		if openAny(t, path, HashRequired) {
-			end := len(b) - sumBytes
+			end := len(b) - hashBytes
 			if sum := sha256.Sum256(b[:end]); !bytes.Equal(sum[:], b[end:]) {
 				t.Fatal("taken with a hash that is not right")
 			}

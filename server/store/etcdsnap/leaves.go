@@ -12,7 +12,7 @@ const leafReadBytes = 256 << 10
 
 // leaves returns the leaf page IDs of a tree in key order. All leaves are on the same level, so it reads only
 // the branch pages and the first leaf.
-func (w *pageWalk) leaves(root uint64) ([]uint64, error) {
+func (w *pageWalker) leaves(root uint64) ([]uint64, error) {
 	var p page
 	for level := []uint64{root}; ; {
 		var below []uint64
@@ -25,7 +25,7 @@ func (w *pageWalk) leaves(root uint64) ([]uint64, error) {
 				return level, nil
 			}
 			if p.flags() != branchPage || p.count() == 0 {
-				return nil, fmt.Errorf("%w: page %d is not a branch", errPage, id)
+				return nil, fmt.Errorf("%w: page %d is not a branch", errCorruptPage, id)
 			}
 			for e := range p.count() {
 				below = append(below, p.u64(p.element(e)+8))
@@ -68,7 +68,7 @@ func (r *leafReader) page() (page, error) {
 	if p, ok := r.buffered(id); ok {
 		return p, r.check(p, id)
 	}
-	if err := r.fill(id, r.near()); err != nil {
+	if err := r.fill(id, r.readAheadPages()); err != nil {
 		return nil, err
 	}
 	if p, ok := r.buffered(id); ok {
@@ -94,7 +94,7 @@ func (r *leafReader) buffered(id uint64) (page, bool) {
 }
 
 // readAheadPages returns how many pages to read at once: the next leaf and the leaves that closely follow it.
-func (r *leafReader) near() uint64 {
+func (r *leafReader) readAheadPages() uint64 {
 	first, end := r.ids[0], r.ids[0]+1
 	for _, id := range r.ids[1:] {
 		if id < end || (id-first+1)*r.pageSize > leafReadBytes {
@@ -108,7 +108,7 @@ func (r *leafReader) near() uint64 {
 // fill reads n pages into the buffer, starting at page id.
 func (r *leafReader) fill(id, n uint64) error {
 	if id >= r.pages || n > r.pages-id {
-		return fmt.Errorf("%w: page %d is out of range (%d pages)", errPage, id+n-1, r.pages)
+		return fmt.Errorf("%w: page %d is out of range (%d pages)", errCorruptPage, id+n-1, r.pages)
 	}
 	size := n * r.pageSize
 	if uint64(cap(r.buffer)) < size {
@@ -123,8 +123,8 @@ func (r *leafReader) fill(id, n uint64) error {
 }
 
 func (r *leafReader) check(p page, id uint64) error {
-	if p.u64(0) != id || p.flags() != leafPage || !p.holds(p.count()) {
-		return fmt.Errorf("%w: page %d is not a leaf", errPage, id)
+	if p.u64(0) != id || p.flags() != leafPage || !p.fitsElements(p.count()) {
+		return fmt.Errorf("%w: page %d is not a leaf", errCorruptPage, id)
 	}
 	return nil
 }
@@ -134,10 +134,10 @@ func (p page) rows(fn func(key, value []byte) error) error {
 	for i := range p.count() {
 		at := p.element(i)
 		pos, keyLen, valueLen := p.u32(at+4), p.u32(at+8), p.u32(at+12)
-		key, ok := p.part(at, pos, keyLen)
-		value, ok2 := p.part(at, pos+keyLen, valueLen)
+		key, ok := p.slice(at, pos, keyLen)
+		value, ok2 := p.slice(at, pos+keyLen, valueLen)
 		if !ok || !ok2 {
-			return fmt.Errorf("%w: row %d of page %d is invalid", errPage, i, p.u64(0))
+			return fmt.Errorf("%w: row %d of page %d is invalid", errCorruptPage, i, p.u64(0))
 		}
 		if err := fn(key, value); err != nil {
 			return err
@@ -150,21 +150,21 @@ func (p page) rows(fn func(key, value []byte) error) error {
 type rowSource func(fn func(key, value []byte) error) error
 
 // leavesPerSource is the number of leaves that justifies another source and its goroutine.
-const sourceLeaves = 1 << 10
+const leavesPerSource = 1 << 10
 
 // sources splits the rows of a bucket into up to maxSources consecutive ranges, which can be read
 // concurrently.
-func (f *File) sources(tx *bbolt.Tx, b *bbolt.Bucket, most int) ([]rowSource, error) {
+func (f *File) sources(tx *bbolt.Tx, b *bbolt.Bucket, maxSources int) ([]rowSource, error) {
 	root := uint64(b.Root())
 	if root == 0 { // an inline bucket has no page of its own
 		return []rowSource{b.ForEach}, nil
 	}
-	w := newPageWalk(f.file, tx)
+	w := newPageWalker(f.file, tx)
 	ids, err := w.leaves(root)
 	if err != nil {
 		return nil, err
 	}
-	n := min(most, 1+len(ids)/sourceLeaves)
+	n := min(maxSources, 1+len(ids)/leavesPerSource)
 	all := make([]rowSource, n)
 	for i := range all {
 		r := &leafReader{file: f.file, pages: uint64(len(w.seen)), pageSize: w.pageSize, ids: ids[i*len(ids)/n : (i+1)*len(ids)/n]}

@@ -11,7 +11,7 @@ import (
 
 // Sources return the same rows as bbolt's cursor, whatever the order of the pages in the
 // file, the size of the rows and the number of sources.
-func TestSourcesAreTheBucket(t *testing.T) {
+func TestSourcesMatchBucketCursor(t *testing.T) {
 	for _, rows := range []int{0, 3, 100, 20_000} {
 		t.Run(fmt.Sprint(rows), func(t *testing.T) {
 			f := open(t, bolt(t, func(tx *bbolt.Tx) error { return nil }), HashSkipped)

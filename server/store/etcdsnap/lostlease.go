@@ -22,52 +22,52 @@ import (
 
 // detachMissingLeases removes the leases that are not in the file from the copied keys, and returns the
 // number of affected keys.
-func (c *copier) freeKeys(tx *bbolt.Tx) (keys int, err error) {
-	lost := c.lostLeases(tx)
-	if len(lost) == 0 {
+func (c *copier) detachMissingLeases(tx *bbolt.Tx) (keys int, err error) {
+	missing := c.missingLeases(tx)
+	if len(missing) == 0 {
 		return 0, nil
 	}
-	rows, err := c.heldBy(lost)
+	rows, err := c.keysWithLeases(missing)
 	if err != nil {
 		return 0, err
 	}
 	for _, key := range slices.Sorted(maps.Keys(rows)) {
-		if err := c.freeRow(rows[key]); err != nil {
+		if err := c.detachLease(rows[key]); err != nil {
 			return 0, fmt.Errorf("key %q: %w", key, err)
 		}
-		if err := c.full(); err != nil {
+		if err := c.flushIfFull(); err != nil {
 			return 0, err
 		}
 	}
 	if err := c.flush(); err != nil {
 		return 0, err
 	}
-	return len(rows), c.imageAgain()
+	return len(rows), c.rewriteCheckpoint()
 }
 
-func (c *copier) lostLeases(tx *bbolt.Tx) map[int64]bool {
-	b, lost := tx.Bucket(bucketLease), map[int64]bool{}
+func (c *copier) missingLeases(tx *bbolt.Tx) map[int64]bool {
+	b, missing := tx.Bucket(bucketLease), map[int64]bool{}
 	for id := range c.loader.Attached() {
 		if b == nil || b.Get(leaseKey(lease.ID(id))) == nil {
-			lost[id] = true
+			missing[id] = true
 		}
 	}
-	return lost
+	return missing
 }
 
 // keysWithLeases returns the live keys that are attached to one of the leases, each with the engine key of
 // its latest row.
-func (c *copier) heldBy(leases map[int64]bool) (map[string][]byte, error) {
-	held := map[string][]byte{}
-	return held, c.eachRow(func(key, row []byte) error {
+func (c *copier) keysWithLeases(leases map[int64]bool) (map[string][]byte, error) {
+	attached := map[string][]byte{}
+	return attached, c.eachRow(func(key, row []byte) error {
 		var kv mvccpb.KeyValue
 		if err := proto.Unmarshal(row, &kv); err != nil {
 			return fmt.Errorf("row %x: %w: %w", key, err, engine.ErrCorrupt)
 		}
 		if tombstone := len(key) > len(c.prefix.Key())+revisionBytes; tombstone || !leases[kv.Lease] {
-			delete(held, string(kv.Key))
+			delete(attached, string(kv.Key))
 		} else {
-			held[string(kv.Key)] = bytes.Clone(key)
+			attached[string(kv.Key)] = bytes.Clone(key)
 		}
 		return nil
 	})
@@ -82,7 +82,7 @@ func (c *copier) eachRow(fn func(key, row []byte) error) error {
 }
 
 // detachLease rewrites a row without its lease.
-func (c *copier) freeRow(key []byte) error {
+func (c *copier) detachLease(key []byte) error {
 	row, ok, err := c.engine.Get(engine.Revisions, key)
 	if err != nil || !ok {
 		return fmt.Errorf("read row %x: %w", key, err)
@@ -103,7 +103,7 @@ func withoutLease(row []byte) ([]byte, error) {
 }
 
 // rewriteCheckpoint regenerates the index checkpoint and the stored total row size after rows have changed.
-func (c *copier) imageAgain() error {
+func (c *copier) rewriteCheckpoint() error {
 	c.loader = mvcc.NewLoader(c.prefix)
 	part := c.loader.Part()
 	if err := c.eachRow(part.Add); err != nil {
@@ -114,6 +114,6 @@ func (c *copier) imageAgain() error {
 	if err := c.flush(); err != nil {
 		return err
 	}
-	c.writeImage()
-	return c.imageErr
+	c.writeCheckpoint()
+	return c.checkpointErr
 }

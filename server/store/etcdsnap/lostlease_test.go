@@ -41,31 +41,31 @@ func TestKeysWhoseLeaseIsMissing(t *testing.T) {
 		t.Fatal(err)
 	}
 	f, into := open(t, file, HashSkipped), newEngine(t)
-	image, err := os.Create(t.TempDir() + "/image")
+	checkpoint, err := os.Create(t.TempDir() + "/image")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer image.Close()
+	defer checkpoint.Close()
 	rev, err := f.CopyTo(t.Context(), into, testPrefix, 0, func(write func(io.WriterAt) error) error {
-		if err := image.Truncate(0); err != nil {
+		if err := checkpoint.Truncate(0); err != nil {
 			return err
 		}
-		return write(image)
+		return write(checkpoint)
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if f.Leaseless() != 2 { // "leased" and "leased too"
-		t.Errorf("%d keys came without their lease", f.Leaseless())
+	if f.KeysWithMissingLease() != 2 { // "leased" and "leased too"
+		t.Errorf("%d keys came without their lease", f.KeysWithMissingLease())
 	}
-	if err := state.Found(into, testGroup, rev, 1, []state.Member{{ID: 1, PeerURLs: []string{"http://a:2380"}}}); err != nil {
+	if err := state.BootstrapEngine(into, testGroup, rev, 1, []state.Member{{ID: 1, PeerURLs: []string{"http://a:2380"}}}); err != nil {
 		t.Fatal(err)
 	}
 	m, err := state.Open(state.Options{Engine: into, Group: testGroup})
 	if err != nil {
 		t.Fatalf("no member starts on what was restored: %v", err)
 	}
-	if err := m.CheckImage(io.NewSectionReader(image, 0, 1<<20)); err != nil {
+	if err := m.VerifyCheckpoint(io.NewSectionReader(checkpoint, 0, 1<<20)); err != nil {
 		t.Errorf("the image of the index: %v", err)
 	}
 	for _, key := range []string{"leased", "leased too", "also", "again"} {

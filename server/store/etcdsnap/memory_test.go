@@ -45,7 +45,7 @@ func TestWriteHoldsOneBatch(t *testing.T) {
 	before := heapBytes()
 	var peak uint64
 	look := func() { peak = max(peak, heapBytes()) }
-	snap.Snapshot = looking{snap.Snapshot, look}
+	snap.Snapshot = samplingReader{snap.Snapshot, look}
 	tmp, err := Prepare(t.Context(), snap, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -71,12 +71,12 @@ func TestWriteHoldsOneBatch(t *testing.T) {
 }
 
 // samplingReader calls a function periodically while rows are read.
-type looking struct {
+type samplingReader struct {
 	engine.Snapshot
 	look func()
 }
 
-func (l looking) Scan(s engine.Space, from, to []byte, fn func(k, v []byte) (bool, error)) error {
+func (l samplingReader) Scan(s engine.Space, from, to []byte, fn func(k, v []byte) (bool, error)) error {
 	n := 0
 	return l.Snapshot.Scan(s, from, to, func(k, v []byte) (bool, error) {
 		if n++; n%500 == 0 {

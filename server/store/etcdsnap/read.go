@@ -15,7 +15,7 @@ import (
 )
 
 // ErrNewerVersion is wrapped by the error for a file with a newer storage version.
-var ErrNewer = errors.New("the file was written by a newer version")
+var ErrNewerVersion = errors.New("the file was written by a newer version")
 
 var errNotAFile = errors.New("not a regular file")
 
@@ -33,13 +33,13 @@ type File struct {
 	db   *bbolt.DB
 	// pause is the callback passed to OpenPaced, or nil. bytesSincePause is how much was read since it was
 	// last called.
-	pause    func() error
-	unpaused int
+	pause           func() error
+	bytesSincePause int
 	// untrusted and maxRowBytes are set by OpenUntrusted.
-	foreign  bool
-	rowBytes int
+	untrusted   bool
+	maxRowBytes int
 	// keysWithMissingLease is the result of KeysWithMissingLease.
-	leaseless int
+	keysWithMissingLease int
 	// digest is the result of Digest.
 	digest digest
 }
@@ -61,7 +61,7 @@ const (
 
 // HasHash reports whether a file of this size ends with a SHA-256 hash, as a snapshot does. A database copied
 // from a data directory does not.
-func HasHash(sizeBytes int64) bool { return sizeBytes%sectorBytes == sumBytes }
+func HasHash(sizeBytes int64) bool { return sizeBytes%sectorBytes == hashBytes }
 
 // Open opens and verifies a snapshot or a database from an etcd data directory. If no SHA-256 hash verifies
 // the file, Open validates its page structure. Errors start with the path.
@@ -78,12 +78,12 @@ func OpenPaced(path string, check HashCheck, pause func() error) (*File, error) 
 // OpenUntrusted is like OpenPaced, for a file that a client uploaded. Its SHA-256 hash does not prove that
 // the pages are valid, because the client can compute a hash of any bytes, so the pages are validated too. No
 // row may exceed maxRowBytes; 0 means no limit.
-func OpenForeign(path string, check HashCheck, rowBytes int, pause func() error) (*File, error) {
-	return openFile(&File{path: path, pause: pause, foreign: true, rowBytes: rowBytes}, check)
+func OpenUntrusted(path string, check HashCheck, maxRowBytes int, pause func() error) (*File, error) {
+	return openFile(&File{path: path, pause: pause, untrusted: true, maxRowBytes: maxRowBytes}, check)
 }
 
 func openFile(f *File, check HashCheck) (*File, error) {
-	if err := guard(func() error { return f.open(check) }); err != nil {
+	if err := recoverFaults(func() error { return f.open(check) }); err != nil {
 		return nil, fmt.Errorf("%s: %w", f.path, errors.Join(err, f.Close()))
 	}
 	return f, nil
@@ -105,7 +105,7 @@ func (f *File) Close() error {
 
 // recoverFaults runs work on a memory-mapped file. If corruption causes a memory fault or a bbolt panic, it
 // returns that as an error.
-func guard(work func() error) (err error) {
+func recoverFaults(work func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
@@ -122,13 +122,13 @@ func (f *File) openPath() error {
 	}
 	info, err := os.Stat(f.path)
 	if err != nil {
-		return unnamed{err}
+		return pathlessError{err}
 	}
 	if !info.Mode().IsRegular() {
 		return errNotAFile
 	}
 	if f.file, err = os.Open(f.path); err != nil {
-		return unnamed{err}
+		return pathlessError{err}
 	}
 	return nil
 }
@@ -139,12 +139,12 @@ func (f *File) open(check HashCheck) error {
 	}
 	info, err := f.file.Stat()
 	if err != nil {
-		return unnamed{err}
+		return pathlessError{err}
 	}
 	if info.Size() == 0 {
 		return errors.New("the file is empty, not a bbolt file")
 	}
-	if err := refuseOtherFormat(f.file); err != nil {
+	if err := rejectOtherFormat(f.file); err != nil {
 		return err
 	}
 	options := &bbolt.Options{
@@ -162,31 +162,31 @@ func (f *File) open(check HashCheck) error {
 	}
 	defer func() { _ = tx.Rollback() }() // a read-only transaction
 	if size := f.db.Info().PageSize; tx.Size() <= 0 || size < minPageBytes || size > maxPageBytes {
-		return fmt.Errorf("%w: invalid size %d or page size %d", errPage, tx.Size(), f.db.Info().PageSize)
+		return fmt.Errorf("%w: invalid size %d or page size %d", errCorruptPage, tx.Size(), f.db.Info().PageSize)
 	}
 	if info.Size() < tx.Size() {
 		return fmt.Errorf("the file is truncated: it has %d bytes of %d", info.Size(), tx.Size())
 	}
 	file := pausingFile{f}
-	verified, err := checkSum(file, info.Size(), check)
-	if err == nil && (!verified || f.foreign) {
-		err = checkPages(file, tx, f.rowBytes)
+	verified, err := verifyHash(file, info.Size(), check)
+	if err == nil && (!verified || f.untrusted) {
+		err = checkPages(file, tx, f.maxRowBytes)
 	}
 	if err != nil {
 		return err
 	}
-	return checkContent(tx)
+	return checkSchema(tx)
 }
 
 // pauseIntervalBytes is how much is read between two pauses, which takes a few tenths of a millisecond.
-const checkBytes = 128 << 10
+const pauseIntervalBytes = 128 << 10
 
 // maybePause must be called after each read. It pauses once per pauseIntervalBytes.
-func (f *File) rest(read int) error {
-	if f.unpaused += read; f.pause == nil || f.unpaused < checkBytes {
+func (f *File) maybePause(read int) error {
+	if f.bytesSincePause += read; f.pause == nil || f.bytesSincePause < pauseIntervalBytes {
 		return nil
 	}
-	f.unpaused = 0
+	f.bytesSincePause = 0
 	return f.pause()
 }
 
@@ -194,23 +194,23 @@ func (f *File) rest(read int) error {
 type pausingFile struct{ f *File }
 
 func (p pausingFile) Read(b []byte) (int, error) {
-	if err := p.f.rest(len(b)); err != nil {
+	if err := p.f.maybePause(len(b)); err != nil {
 		return 0, err
 	}
 	return p.f.file.Read(b)
 }
 
 func (p pausingFile) ReadAt(b []byte, at int64) (int, error) {
-	if err := p.f.rest(len(b)); err != nil {
+	if err := p.f.maybePause(len(b)); err != nil {
 		return 0, err
 	}
 	return p.f.file.ReadAt(b, at)
 }
 
 // pathlessError is an OS error whose text omits the path, because Open prefixes every error with the path.
-type unnamed struct{ error }
+type pathlessError struct{ error }
 
-func (u unnamed) Error() string {
+func (u pathlessError) Error() string {
 	var p *os.PathError
 	if errors.As(u.error, &p) {
 		return p.Err.Error()
@@ -218,11 +218,11 @@ func (u unnamed) Error() string {
 	return u.error.Error()
 }
 
-func (u unnamed) Unwrap() error { return u.error }
+func (u pathlessError) Unwrap() error { return u.error }
 
 // verifyHash compares the file with the SHA-256 hash at its end. verified is true if there is a hash and it
 // matches.
-func checkSum(file io.Reader, size int64, check HashCheck) (verified bool, err error) {
+func verifyHash(file io.Reader, size int64, check HashCheck) (verified bool, err error) {
 	if check == HashSkipped || check == HashVerified {
 		return check == HashVerified, nil
 	}
@@ -234,10 +234,10 @@ func checkSum(file io.Reader, size int64, check HashCheck) (verified bool, err e
 			"copied from a data directory")
 	}
 	sum := sha256.New()
-	if _, err := io.CopyN(sum, file, size-sumBytes); err != nil {
+	if _, err := io.CopyN(sum, file, size-hashBytes); err != nil {
 		return false, err
 	}
-	var want [sumBytes]byte
+	var want [hashBytes]byte
 	if _, err := io.ReadFull(file, want[:]); err != nil {
 		return false, err
 	}
@@ -248,7 +248,7 @@ func checkSum(file io.Reader, size int64, check HashCheck) (verified bool, err e
 }
 
 // checkSchema verifies that the database was written by a supported version of etcd.
-func checkContent(tx *bbolt.Tx) error {
+func checkSchema(tx *bbolt.Tx) error {
 	for _, name := range [][]byte{bucketKey, bucketMeta} {
 		if tx.Bucket(name) == nil {
 			return fmt.Errorf("the file is a bbolt file, but not an etcd database: it has no bucket %q", name)
@@ -263,7 +263,7 @@ func checkContent(tx *bbolt.Tx) error {
 		return fmt.Errorf("invalid storage version %q", v)
 	}
 	if major > maxStorageMajor || major == maxStorageMajor && minor > maxStorageMinor {
-		return fmt.Errorf("the storage version is %s, but this version supports only up to %d.%d: %w", v, maxStorageMajor, maxStorageMinor, ErrNewer)
+		return fmt.Errorf("the storage version is %s, but this version supports only up to %d.%d: %w", v, maxStorageMajor, maxStorageMinor, ErrNewerVersion)
 	}
 	return nil
 }

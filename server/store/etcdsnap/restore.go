@@ -44,7 +44,7 @@ func (f *File) Inspect(bump uint64) (c Contents, err error) {
 }
 
 // CheckpointWriter calls write with a new index checkpoint file, and returns once that file is durable.
-type ImageFile func(write func(io.WriterAt) error) error
+type CheckpointWriter func(write func(io.WriterAt) error) error
 
 // CopyTo loads a file that Inspect accepted into an empty engine: the keys and their history, the compaction
 // state, the leases, the users and the roles. It returns the revision. It does not copy the members, their
@@ -56,10 +56,10 @@ type ImageFile func(write func(io.WriterAt) error) error
 // bump increases the revision by that amount and marks everything up to the new revision as compacted, as
 // etcdutl does. Watchers and informers that have seen revisions newer than the file's then resynchronize,
 // instead of seeing revisions go backwards.
-func (f *File) CopyTo(ctx context.Context, into engine.Engine, prefix engine.Prefix, bump uint64, image ImageFile) (rev int64, err error) {
+func (f *File) CopyTo(ctx context.Context, into engine.Engine, prefix engine.Prefix, bump uint64, checkpoint CheckpointWriter) (rev int64, err error) {
 	err = f.view(func(tx *bbolt.Tx) error {
-		c := copier{engine: into, store: into.Apply, prefix: prefix, batch: engine.NewBatch(), loader: mvcc.NewLoader(prefix), image: image}
-		defer c.imaging.Wait()
+		c := copier{engine: into, store: into.Apply, prefix: prefix, batch: engine.NewBatch(), loader: mvcc.NewLoader(prefix), checkpoint: checkpoint}
+		defer c.checkpointWG.Wait()
 		if c.contents, err = readContents(tx); err != nil {
 			return err
 		}
@@ -71,17 +71,17 @@ func (f *File) CopyTo(ctx context.Context, into engine.Engine, prefix engine.Pre
 		if err != nil {
 			return err
 		}
-		if err := c.keys(ctx, sources, bump > 0); err != nil {
+		if err := c.copyKeys(ctx, sources, bump > 0); err != nil {
 			return err
 		}
-		if err := c.rest(tx); err != nil {
+		if err := c.copyMetadata(tx); err != nil {
 			return err
 		}
-		c.imaging.Wait()
-		if c.imageErr != nil {
-			return c.imageErr
+		c.checkpointWG.Wait()
+		if c.checkpointErr != nil {
+			return c.checkpointErr
 		}
-		if f.leaseless, err = c.freeKeys(tx); err != nil {
+		if f.keysWithMissingLease, err = c.detachMissingLeases(tx); err != nil {
 			return fmt.Errorf("detach keys from missing leases: %w", err)
 		}
 		rev = c.loader.Rev(c.contents.Compaction)
@@ -93,10 +93,10 @@ func (f *File) CopyTo(ctx context.Context, into engine.Engine, prefix engine.Pre
 
 // KeysWithMissingLease returns the number of keys that the last CopyTo copied without their lease, because
 // the lease is not in the file.
-func (f *File) Leaseless() int { return f.leaseless }
+func (f *File) KeysWithMissingLease() int { return f.keysWithMissingLease }
 
 func (f *File) view(read func(tx *bbolt.Tx) error) error {
-	err := guard(func() error { return f.db.View(read) })
+	err := recoverFaults(func() error { return f.db.View(read) })
 	if err != nil {
 		return fmt.Errorf("%s: %w", f.path, err)
 	}
@@ -107,14 +107,14 @@ func readContents(tx *bbolt.Tx) (Contents, error) {
 	c, err := readMeta(tx)
 	if err == nil {
 		newest, _ := tx.Bucket(bucketKey).Cursor().Last()
-		err = c.addNewest(newest)
+		err = c.includeLatestRow(newest)
 	}
 	return c, err
 }
 
 // includeLatestRow raises c.Revision to the revision of the latest row's key. key is nil if there are no
 // rows.
-func (c *Contents) addNewest(key []byte) error {
+func (c *Contents) includeLatestRow(key []byte) error {
 	if key == nil {
 		return nil
 	}
@@ -157,22 +157,22 @@ func metaUint64(v []byte) uint64 {
 type copier struct {
 	engine engine.Engine
 	// store writes a batch of rows other than key revisions.
-	store    func(*engine.Batch) error
-	prefix   engine.Prefix
-	contents Contents
-	batch    *engine.Batch
-	loader   *mvcc.Loader
-	image    ImageFile
+	store      func(*engine.Batch) error
+	prefix     engine.Prefix
+	contents   Contents
+	batch      *engine.Batch
+	loader     *mvcc.Loader
+	checkpoint CheckpointWriter
 	// checkpointWG tracks the goroutine that writes the index checkpoint after all rows have been read.
 	// checkpointErr is its result.
-	imaging  sync.WaitGroup
-	imageErr error
+	checkpointWG  sync.WaitGroup
+	checkpointErr error
 	// keysDigest is the sum of the digests of all parts of the key bucket.
 	keysDigest atomic.Uint64
 }
 
 // flushIfFull writes the batch if it has reached batchBytes.
-func (c *copier) full() error {
+func (c *copier) flushIfFull() error {
 	if c.batch.SizeBytes()+c.batch.Len()*rowOverheadBytes < batchBytes {
 		return nil
 	}
@@ -188,25 +188,25 @@ func (c *copier) flush() error {
 }
 
 // cancelCheckRows is how many rows are copied between checks of the context.
-const cancelRows = 10_000
+const cancelCheckRows = 10_000
 
-// copyKeys copies the keys and their history, using all CPUs. With a revision bump, it adds an empty row at
+// maxCopyKeys copies the keys and their history, using all CPUs. With a revision bump, it adds an empty row at
 // the new revision, as etcdutl does. That row belongs to the empty key, which clients cannot use.
-func (c *copier) keys(ctx context.Context, sources []rowSource, bumped bool) error {
+func (c *copier) copyKeys(ctx context.Context, sources []rowSource, bumped bool) error {
 	if bumped {
 		sources = append(sources, func(fn func(k, v []byte) error) error {
 			return fn(appendRevision(nil, c.contents.Revision), nil)
 		})
 	}
-	var left atomic.Int64
-	left.Store(int64(len(sources)))
+	var remaining atomic.Int64
+	remaining.Store(int64(len(sources)))
 	parts := make([]engine.Part, len(sources))
 	for i, rows := range sources {
 		sorted := c.loader.Part()
 		parts[i] = func(put func(key, value []byte) error) error {
-			err := guard(func() error { return c.part(ctx, rows, sorted, put) })
-			if err == nil && left.Add(-1) == 0 {
-				c.imaging.Go(c.writeImage) // concurrently with the engine making the last rows durable
+			err := recoverFaults(func() error { return c.copyPart(ctx, rows, sorted, put) })
+			if err == nil && remaining.Add(-1) == 0 {
+				c.checkpointWG.Go(c.writeCheckpoint) // concurrently with the engine making the last rows durable
 			}
 			return err
 		}
@@ -217,7 +217,7 @@ func (c *copier) keys(ctx context.Context, sources []rowSource, bumped bool) err
 	return nil
 }
 
-func (c *copier) part(ctx context.Context, rows rowSource, sorted *mvcc.LoaderPart, put func(key, value []byte) error) error {
+func (c *copier) copyPart(ctx context.Context, rows rowSource, sorted *mvcc.LoaderPart, put func(key, value []byte) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -225,7 +225,7 @@ func (c *copier) part(ctx context.Context, rows rowSource, sorted *mvcc.LoaderPa
 	prefix := len(key)
 	var sum digest
 	err := rows(func(k, v []byte) error {
-		if n++; n%cancelRows == 0 && ctx.Err() != nil {
+		if n++; n%cancelCheckRows == 0 && ctx.Err() != nil {
 			return ctx.Err()
 		}
 		sum.add(bucketKey, k, v)
@@ -242,27 +242,29 @@ func (c *copier) part(ctx context.Context, rows rowSource, sorted *mvcc.LoaderPa
 
 // writeCheckpoint writes the index checkpoint. Even if none is wanted, it reads all keys, because
 // missingLeases needs the leases that it finds. A missing checkpoint only slows down the first start.
-func (c *copier) writeImage() {
-	image := c.image
-	if to := c.contents.Compaction; image == nil || to.Scheduled != to.Finished {
-		image = func(write func(io.WriterAt) error) error { return write(nowhere{}) }
+func (c *copier) writeCheckpoint() {
+	checkpoint := c.checkpoint
+	if to := c.contents.Compaction; checkpoint == nil || to.Scheduled != to.Finished {
+		checkpoint = func(write func(io.WriterAt) error) error { return write(discardWriterAt{}) }
 	}
-	c.imageErr = image(func(w io.WriterAt) error { return c.loader.WriteImage(w, state.First, c.contents.Compaction) })
-	if errors.Is(c.imageErr, mvcc.ErrLongKey) {
-		c.imageErr = nil
+	c.checkpointErr = checkpoint(func(w io.WriterAt) error {
+		return c.loader.WriteCheckpoint(w, state.BootstrapEntry, c.contents.Compaction)
+	})
+	if errors.Is(c.checkpointErr, mvcc.ErrKeyHistoryTooLarge) {
+		c.checkpointErr = nil
 	}
 }
 
 // discardWriterAt discards everything that is written to it.
-type nowhere struct{}
+type discardWriterAt struct{}
 
-func (nowhere) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
+func (discardWriterAt) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
 
 // copyMetadata copies everything except the keys.
-func (c *copier) rest(tx *bbolt.Tx) error {
+func (c *copier) copyMetadata(tx *bbolt.Tx) error {
 	c.contents.Compaction.Stage(c.batch, c.prefix)
 	c.loader.StageSize(c.batch, c.contents.Compaction)
-	for _, rows := range []func(*bbolt.Tx) error{c.leases, c.auth} {
+	for _, rows := range []func(*bbolt.Tx) error{c.copyLeases, c.copyAuth} {
 		if err := rows(tx); err != nil {
 			return err
 		}
@@ -270,7 +272,7 @@ func (c *copier) rest(tx *bbolt.Tx) error {
 	return c.flush()
 }
 
-func (c *copier) leases(tx *bbolt.Tx) error {
+func (c *copier) copyLeases(tx *bbolt.Tx) error {
 	b := tx.Bucket(bucketLease)
 	if b == nil {
 		return nil
@@ -281,6 +283,6 @@ func (c *copier) leases(tx *bbolt.Tx) error {
 			return err
 		}
 		l.Stage(c.batch, c.prefix)
-		return c.full()
+		return c.flushIfFull()
 	})
 }

@@ -23,7 +23,7 @@ import (
 )
 
 // A snapshot that is written and restored has the same rows, except for the members and the Raft position.
-func TestCopyIsTheSame(t *testing.T) {
+func TestRestoreRoundTrip(t *testing.T) {
 	s := newFullStore(t)
 	f := open(t, s.file(), HashRequired)
 	into := newEngine(t)
@@ -136,8 +136,8 @@ func TestBadFiles(t *testing.T) {
 		{"text", writeFile(t, bytes.Repeat([]byte("text\n"), 4000)), HashRequired, "the file is not a bbolt file"},
 		{"truncated", writeFile(t, content[:len(content)-5000]), HashRequired, "the file is truncated: it has "},
 		{"truncated without hash", writeFile(t, content[:len(content)-5000]), HashSkipped, "the file is truncated: it has "},
-		{"without hash", writeFile(t, content[:len(content)-sumBytes]), HashRequired, "the file does not end with a sha256"},
-		{"half a hash", writeFile(t, content[:len(content)-sumBytes/2]), HashRequired, "the file does not end with a sha256"},
+		{"without hash", writeFile(t, content[:len(content)-hashBytes]), HashRequired, "the file does not end with a sha256"},
+		{"half a hash", writeFile(t, content[:len(content)-hashBytes/2]), HashRequired, "the file does not end with a sha256"},
 		{"flipped bit", writeFile(t, flipped), HashRequired, "the file is corrupt: its sha256 is "},
 		{"flipped bit in status", writeFile(t, flipped), HashIfPresent, "the file is corrupt: its sha256 is "},
 		{"other bbolt file", noKeys, HashSkipped, `not an etcd database: it has no bucket "key"`},
@@ -151,7 +151,7 @@ func TestBadFiles(t *testing.T) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.want)
 		}
 	}
-	for _, ok := range []string{good, writeFile(t, content[:len(content)-sumBytes])} {
+	for _, ok := range []string{good, writeFile(t, content[:len(content)-hashBytes])} {
 		open(t, ok, HashSkipped)
 		open(t, ok, HashIfPresent)
 	}
@@ -159,7 +159,7 @@ func TestBadFiles(t *testing.T) {
 
 // A key larger than 64 MiB, or with millions of revisions, does not fit in an index checkpoint. A snapshot
 // with such a key can still be restored, and later keys are still detached from missing leases.
-func TestSoakKeyTooLongForAnImage(t *testing.T) {
+func TestSoakKeyTooLongForCheckpoint(t *testing.T) {
 	f := open(t, bolt(t, func(tx *bbolt.Tx) error {
 		for i, key := range [][]byte{make([]byte, 65<<20), []byte("leased")} {
 			row, err := proto.Marshal(&mvccpb.KeyValue{Key: key, CreateRevision: int64(i + 2), ModRevision: int64(i + 2), Version: 1, Lease: 7})
@@ -174,11 +174,11 @@ func TestSoakKeyTooLongForAnImage(t *testing.T) {
 	}), HashSkipped)
 	var imageErr error
 	_, err := f.CopyTo(t.Context(), newEngine(t), testPrefix, 0, func(write func(io.WriterAt) error) error {
-		imageErr = write(nowhere{})
+		imageErr = write(discardWriterAt{})
 		return imageErr
 	})
-	if err != nil || !errors.Is(imageErr, mvcc.ErrLongKey) || f.Leaseless() != 2 {
-		t.Errorf("%v; image: %v; %d keys without their lease", err, imageErr, f.Leaseless())
+	if err != nil || !errors.Is(imageErr, mvcc.ErrKeyHistoryTooLarge) || f.KeysWithMissingLease() != 2 {
+		t.Errorf("%v; image: %v; %d keys without their lease", err, imageErr, f.KeysWithMissingLease())
 	}
 }
 

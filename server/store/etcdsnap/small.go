@@ -18,15 +18,15 @@ import (
 )
 
 // bucketRow is a row for one of the metadata buckets.
-type rowPut struct{ bucket, key, value []byte }
+type bucketRow struct{ bucket, key, value []byte }
 
-func metaRows(s *state.Snapshot) ([]rowPut, error) {
+func metaRows(s *state.Snapshot) ([]bucketRow, error) {
 	joint := false
 	conf, err := json.Marshal(&raftpb.ConfState{Voters: s.ConfState.Voters, Learners: s.ConfState.Learners, AutoLeave: &joint})
 	if err != nil {
 		return nil, fmt.Errorf("encode the membership: %w", err)
 	}
-	puts := []rowPut{
+	puts := []bucketRow{
 		{bucketMeta, metaIndex, uint64Bytes(s.Index)},
 		{bucketMeta, metaTerm, uint64Bytes(s.Term)},
 		{bucketMeta, metaConfState, conf},
@@ -37,10 +37,10 @@ func metaRows(s *state.Snapshot) ([]rowPut, error) {
 		return nil, err
 	}
 	if c.Scheduled >= 0 {
-		puts = append(puts, rowPut{bucketMeta, metaScheduled, appendRevision(nil, c.Scheduled)})
+		puts = append(puts, bucketRow{bucketMeta, metaScheduled, appendRevision(nil, c.Scheduled)})
 	}
 	if c.Finished >= 0 {
-		puts = append(puts, rowPut{bucketMeta, metaFinished, appendRevision(nil, c.Finished)})
+		puts = append(puts, bucketRow{bucketMeta, metaFinished, appendRevision(nil, c.Finished)})
 	}
 	return puts, nil
 }
@@ -69,34 +69,34 @@ func StorageVersionOf(cluster string) string {
 	return StorageVersion
 }
 
-func clusterRows(s *state.Snapshot) ([]rowPut, error) {
-	var puts []rowPut
+func clusterRows(s *state.Snapshot) ([]bucketRow, error) {
+	var puts []bucketRow
 	if v := s.Cluster.Version; v != "" {
-		puts = append(puts, rowPut{bucketCluster, clusterVersion, []byte(v)})
+		puts = append(puts, bucketRow{bucketCluster, clusterVersion, []byte(v)})
 	}
 	if target := s.Cluster.Downgrade; target != "" {
 		v, err := json.Marshal(downgradeJSON{Target: target, Enabled: true})
 		if err != nil {
 			return nil, fmt.Errorf("encode downgrade: %w", err)
 		}
-		puts = append(puts, rowPut{bucketCluster, clusterDowngrade, v})
+		puts = append(puts, bucketRow{bucketCluster, clusterDowngrade, v})
 	}
 	for _, m := range s.Cluster.Members {
 		v, err := json.Marshal(memberJSON{ID: m.ID, PeerURLs: m.PeerURLs, IsLearner: m.Learner, Name: m.Name, ClientURLs: m.ClientURLs})
 		if err != nil {
 			return nil, fmt.Errorf("encode member %x: %w", m.ID, err)
 		}
-		puts = append(puts, rowPut{bucketMembers, memberKey(m.ID), v})
+		puts = append(puts, bucketRow{bucketMembers, memberKey(m.ID), v})
 	}
 	for _, id := range s.Cluster.Removed {
-		puts = append(puts, rowPut{bucketMembersRemoved, memberKey(id), []byte("removed")})
+		puts = append(puts, bucketRow{bucketMembersRemoved, memberKey(id), []byte("removed")})
 	}
 	for _, a := range s.Cluster.Alarms {
 		k, err := proto.Marshal(a)
 		if err != nil {
 			return nil, fmt.Errorf("encode alarm: %w", err)
 		}
-		puts = append(puts, rowPut{bucketAlarm, k, nil})
+		puts = append(puts, bucketRow{bucketAlarm, k, nil})
 	}
 	return puts, nil
 }

@@ -34,7 +34,7 @@ func OpenSource(path string) (*Source, error) {
 	}
 	file, err := os.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, unnamed{err})
+		return nil, fmt.Errorf("%s: %w", path, pathlessError{err})
 	}
 	s := &Source{path: path, file: file}
 	if err := s.detect(); err != nil {
@@ -65,9 +65,9 @@ func (s *Source) detect() error {
 		return errNotAFile
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
-		return unnamed{err}
+		return pathlessError{err}
 	}
-	f := formatOf(header)
+	f := detectFormat(header)
 	switch {
 	case f.advice != "":
 		return errors.New(f.advice)
@@ -114,7 +114,7 @@ func openInZip(file *os.File) (io.ReadCloser, error) {
 		if err := errors.Join(err, r.Close()); err != nil {
 			return nil, fmt.Errorf("%s: %w", entry.Name, err)
 		}
-		if formatOf(header) == formatBolt {
+		if detectFormat(header) == formatBolt {
 			snapshot, names = entry, append(names, entry.Name)
 		}
 	}

@@ -68,7 +68,7 @@ func TestCompressedInput(t *testing.T) {
 		if err := errors.Join(err, f.Close()); err != nil || got != want {
 			t.Errorf("%s: got %+v, want %+v: %v", name, got, want, err)
 		}
-		if _, err := OpenForeign(path, HashSkipped, 0, nil); err == nil || !strings.Contains(err.Error(), "compressed with "+name) {
+		if _, err := OpenUntrusted(path, HashSkipped, 0, nil); err == nil || !strings.Contains(err.Error(), "compressed with "+name) {
 			t.Errorf("%s: a server must not decompress an upload: %v", name, err)
 		}
 	}

@@ -32,13 +32,13 @@ var errViewChanged = errors.New("the rows of an immutable view changed between t
 type Snapshot struct {
 	view     *state.Snapshot
 	pacer    *pace.Pacer
-	small    []rowPut
+	metadata []bucketRow
 	layout   layout
 	contents Contents
 }
 
 // Prepare computes the layout of the database for a view, which must stay open until Stream has
-// returned. pacer paces Prepare and Stream, and may be nil. The error is mvcc.ErrDeleting if the view
+// returned. pacer paces Prepare and Stream, and may be nil. The error is mvcc.ErrDeletePending if the view
 // lacks rows of a large delete.
 func Prepare(ctx context.Context, view *state.Snapshot, pacer *pace.Pacer) (*Snapshot, error) {
 	if err := mvcc.CheckDeletesWritten(view, view.Prefix); err != nil {
@@ -92,12 +92,12 @@ func (s *Snapshot) Stream(ctx context.Context, send func(chunk []byte, remaining
 }
 
 func (s *Snapshot) prepare(ctx context.Context) error {
-	for _, rows := range []func(*state.Snapshot) ([]rowPut, error){metaRows, clusterRows, authRows} {
+	for _, rows := range []func(*state.Snapshot) ([]bucketRow, error){metaRows, clusterRows, authRows} {
 		puts, err := rows(s.view)
 		if err != nil {
 			return err
 		}
-		s.small = append(s.small, puts...)
+		s.metadata = append(s.metadata, puts...)
 	}
 	c, err := mvcc.ReadCompaction(s.view, s.view.Prefix)
 	if err != nil {
@@ -118,15 +118,15 @@ func (s *Snapshot) prepare(ctx context.Context) error {
 	if s.layout, err = from.write(newTreeWriter(pageBytes, true)); err != nil {
 		return err
 	}
-	return s.contents.addNewest(newest)
+	return s.contents.includeLatestRow(newest)
 }
 
 // source returns the rows of the view. It calls afterStep after every step of a scan.
-func (s *Snapshot) source(between func() error) source {
-	r, prefix := steppedReader{s.view, between}, s.view.Prefix.Key()
+func (s *Snapshot) source(afterStep func() error) source {
+	r, prefix := steppedReader{s.view, afterStep}, s.view.Prefix.Key()
 	return source{
-		small:  s.small,
-		leases: func(fn func(lease.Lease) error) error { return lease.Scan(r, s.view.Prefix, fn) },
+		metadata: s.metadata,
+		leases:   func(fn func(lease.Lease) error) error { return lease.Scan(r, s.view.Prefix, fn) },
 		keys: func(fn func(key, row []byte) error) error {
 			return r.Scan(engine.Revisions, prefix, engine.PrefixEnd(prefix), func(key, row []byte) (bool, error) {
 				err := fn(key[len(prefix):], row)
@@ -141,7 +141,7 @@ func (s *Snapshot) source(between func() error) source {
 // engine, so it must never wait for a client.
 type steppedReader struct {
 	engine.Reader
-	between func() error
+	afterStep func() error
 }
 
 func (r steppedReader) Scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
@@ -159,7 +159,7 @@ func (r steppedReader) Scan(s engine.Space, from, to []byte, fn func(key, value 
 		if err != nil || next == nil {
 			return err
 		}
-		if err := r.between(); err != nil {
+		if err := r.afterStep(); err != nil {
 			return err
 		}
 		from = next

@@ -31,9 +31,9 @@ const (
 
 // source provides the rows of a database. leases and keys yield theirs in ascending order.
 type source struct {
-	small  []rowPut
-	leases func(fn func(lease.Lease) error) error
-	keys   rowSource
+	metadata []bucketRow
+	leases   func(fn func(lease.Lease) error) error
+	keys     rowSource
 }
 
 // layout holds what the meta pages record about the rest of a database.
@@ -70,8 +70,8 @@ func (s source) rows(bucket []byte, fn func(key, value []byte) error) error {
 			return fn(key, value)
 		})
 	}
-	rows := slices.DeleteFunc(slices.Clone(s.small), func(r rowPut) bool { return !bytes.Equal(r.bucket, bucket) })
-	slices.SortFunc(rows, func(a, b rowPut) int { return bytes.Compare(a.key, b.key) })
+	rows := slices.DeleteFunc(slices.Clone(s.metadata), func(r bucketRow) bool { return !bytes.Equal(r.bucket, bucket) })
+	slices.SortFunc(rows, func(a, b bucketRow) int { return bytes.Compare(a.key, b.key) })
 	for _, r := range rows {
 		if err := fn(r.key, r.value); err != nil {
 			return err

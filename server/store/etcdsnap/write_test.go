@@ -136,8 +136,8 @@ func TestStreamChunks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	db := all[:len(all)-sumBytes]
-	if sum := sha256.Sum256(db); !bytes.Equal(sum[:], last) || int64(len(db)) != tmp.SizeBytes() || len(all)%sectorBytes != sumBytes {
+	db := all[:len(all)-hashBytes]
+	if sum := sha256.Sum256(db); !bytes.Equal(sum[:], last) || int64(len(db)) != tmp.SizeBytes() || len(all)%sectorBytes != hashBytes {
 		t.Errorf("%d bytes end with the sha256 %x, want %x after %d", len(all), last, sum, tmp.SizeBytes())
 	}
 	stop := errors.New("the client left")
@@ -217,7 +217,7 @@ func TestStreamDetectsChangedView(t *testing.T) {
 		}
 		hooked.onRow = change
 		err = snapshot.Stream(t.Context(), func(chunk []byte, remaining int64) error {
-			if len(chunk) == sumBytes || remaining < 0 {
+			if len(chunk) == hashBytes || remaining < 0 {
 				t.Errorf("%s rows: sent %d bytes with %d remaining", name, len(chunk), remaining)
 			}
 			return nil
@@ -255,7 +255,7 @@ func TestComposeWritesOneFile(t *testing.T) {
 	const keys = 3000
 	dir, passes := t.TempDir(), 0
 	path := filepath.Join(dir, "snapshot.db")
-	err := Compose(t.Context(), path, Parts{Revision: keys, Rows: func(put func(int64, []byte) error) error {
+	err := Compose(t.Context(), path, KeyspaceData{Revision: keys, Rows: func(put func(int64, []byte) error) error {
 		passes++
 		for i := range int64(keys) {
 			if err := put(2+i/2, make([]byte, 500)); err != nil {

@@ -21,7 +21,7 @@ const (
 // proto.Unmarshal.
 func DecodePut(body []byte, r *pb.PutRequest) error {
 	*r = pb.PutRequest{} // faster than Reset
-	if plainPut(body, r) {
+	if tryDecodePut(body, r) {
 		return nil
 	}
 	r.Reset()
@@ -30,7 +30,7 @@ func DecodePut(body []byte, r *pb.PutRequest) error {
 
 // tryDecodePut decodes a put that has only known fields with their expected wire types. It returns false for
 // anything else.
-func plainPut(body []byte, r *pb.PutRequest) bool {
+func tryDecodePut(body []byte, r *pb.PutRequest) bool {
 	for len(body) > 0 {
 		tag := body[0]
 		v, n := binary.Uvarint(body[1:])

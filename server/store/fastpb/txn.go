@@ -30,16 +30,16 @@ type smallTxn struct {
 
 // decode returns false if body is any other transaction or has an unusual encoding.
 func (t *smallTxn) decode(body []byte) bool {
-	if compare, rest, ok := cutField(body, 1); ok {
-		if !plainCompare(compare, &t.compare) {
+	if compare, rest, ok := cutBytes(body, 1); ok {
+		if !tryDecodeCompare(compare, &t.compare) {
 			return false
 		}
 		t.compares[0] = &t.compare
 		t.request.Compare, body = t.compares[:], rest
 	}
 	for i, branch := range []*[]*pb.RequestOp{&t.request.Success, &t.request.Failure} {
-		if op, rest, ok := cutField(body, protowire.Number(2+i)); ok {
-			if !plainOp(op, &t.op[i]) {
+		if op, rest, ok := cutBytes(body, protowire.Number(2+i)); ok {
+			if !tryDecodeOp(op, &t.op[i]) {
 				return false
 			}
 			t.ops[i] = &t.op[i]
@@ -50,42 +50,42 @@ func (t *smallTxn) decode(body []byte) bool {
 }
 
 // tryDecodeCompare decodes a compare of a single key's version or revision.
-func plainCompare(body []byte, c *pb.Compare) bool {
-	result, body, _ := cutNumber(body, 1)
-	target, body, _ := cutNumber(body, 2)
-	key, body, hasKey := cutField(body, 3)
+func tryDecodeCompare(body []byte, c *pb.Compare) bool {
+	result, body, _ := cutVarint(body, 1)
+	target, body, _ := cutVarint(body, 2)
+	key, body, hasKey := cutBytes(body, 3)
 	c.Result, c.Key = pb.Compare_CompareResult(result), key
 	var ok bool
 	var n uint64
 	switch target {
 	case uint64(pb.Compare_VERSION):
-		n, body, ok = cutNumber(body, 4)
+		n, body, ok = cutVarint(body, 4)
 		c.TargetUnion = &pb.Compare_Version{Version: int64(n)}
 	case uint64(pb.Compare_CREATE):
-		n, body, ok = cutNumber(body, 5)
+		n, body, ok = cutVarint(body, 5)
 		c.Target, c.TargetUnion = pb.Compare_CREATE, &pb.Compare_CreateRevision{CreateRevision: int64(n)}
 	case uint64(pb.Compare_MOD):
-		n, body, ok = cutNumber(body, 6)
+		n, body, ok = cutVarint(body, 6)
 		c.Target, c.TargetUnion = pb.Compare_MOD, &pb.Compare_ModRevision{ModRevision: int64(n)}
 	}
 	return ok && hasKey && len(body) == 0
 }
 
 // tryDecodeOp decodes a put, or a single-key range without options.
-func plainOp(body []byte, op *pb.RequestOp) bool {
-	if put, rest, ok := cutField(body, 2); ok && len(rest) == 0 {
+func tryDecodeOp(body []byte, op *pb.RequestOp) bool {
+	if put, rest, ok := cutBytes(body, 2); ok && len(rest) == 0 {
 		r := new(pb.PutRequest)
 		op.Request = &pb.RequestOp_RequestPut{RequestPut: r}
-		return plainPut(put, r)
+		return tryDecodePut(put, r)
 	}
-	read, rest, isRead := cutField(body, 1)
-	key, options, hasKey := cutField(read, 1)
+	read, rest, isRead := cutBytes(body, 1)
+	key, options, hasKey := cutBytes(read, 1)
 	op.Request = &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}
 	return isRead && hasKey && len(rest) == 0 && len(options) == 0
 }
 
 // cutBytes removes a non-empty length-delimited field from the start of message, if it is there.
-func cutField(message []byte, number protowire.Number) (field, rest []byte, ok bool) {
+func cutBytes(message []byte, number protowire.Number) (field, rest []byte, ok bool) {
 	if len(message) > 0 && message[0] == byte(protowire.EncodeTag(number, protowire.BytesType)) {
 		if field, n := protowire.ConsumeBytes(message[1:]); len(field) > 0 {
 			return field[:len(field):len(field)], message[1+n:], true
@@ -95,7 +95,7 @@ func cutField(message []byte, number protowire.Number) (field, rest []byte, ok b
 }
 
 // cutVarint is like cutBytes for a varint field.
-func cutNumber(message []byte, number protowire.Number) (field uint64, rest []byte, ok bool) {
+func cutVarint(message []byte, number protowire.Number) (field uint64, rest []byte, ok bool) {
 	if len(message) > 0 && message[0] == byte(protowire.EncodeTag(number, protowire.VarintType)) {
 		if field, n := protowire.ConsumeVarint(message[1:]); n > 0 {
 			return field, message[1+n:], true

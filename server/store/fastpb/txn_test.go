@@ -8,7 +8,7 @@ import (
 )
 
 // kubernetesTxns returns encoded transactions of the shapes that Kubernetes sends.
-func updates(t testing.TB) (bodies [][]byte) {
+func kubernetesTxns(t testing.TB) (bodies [][]byte) {
 	key := []byte("/registry/pods/a")
 	write := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: []byte("v"), Lease: 7}}}
 	read := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}}
@@ -29,8 +29,8 @@ func updates(t testing.TB) (bodies [][]byte) {
 	return bodies
 }
 
-func TestUpdatesNeedNoProtobuf(t *testing.T) {
-	for _, body := range updates(t) {
+func TestKubernetesTxnsUseFastPath(t *testing.T) {
+	for _, body := range kubernetesTxns(t) {
 		if !new(smallTxn).decode(body) {
 			t.Errorf("%x is left to protobuf", body)
 		}
@@ -47,8 +47,8 @@ func decodesAsProtobuf(t *testing.T, body []byte) {
 }
 
 // Members of all versions must decode a transaction identically, even an unusually encoded one.
-func TestChangedTransactionsDecodeAsProtobuf(t *testing.T) {
-	for _, body := range updates(t) {
+func TestMutatedTxnsDecodeLikeProtobuf(t *testing.T) {
+	for _, body := range kubernetesTxns(t) {
 		for i, was := range body {
 			decodesAsProtobuf(t, body[:i])
 			for b := range 256 {
@@ -61,7 +61,7 @@ func TestChangedTransactionsDecodeAsProtobuf(t *testing.T) {
 }
 
 func FuzzDecodeTxn(f *testing.F) {
-	for _, body := range updates(f) {
+	for _, body := range kubernetesTxns(f) {
 		f.Add(body)
 	}
 	f.Fuzz(decodesAsProtobuf)

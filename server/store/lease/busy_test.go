@@ -11,7 +11,7 @@ import (
 // The goroutine that polls for expired leases also sends Raft heartbeats, so it must not wait for a call that
 // lists a million keys.
 func TestExpiryDoesNotWait(t *testing.T) {
-	r, now := None(1), time.Now()
+	r, now := NewEmpty(1), time.Now()
 	r.Promote(now, 0)
 	if err := r.Grant(engine.NewBatch(), 1, 1); err != nil {
 		t.Fatal(err)
@@ -30,9 +30,9 @@ func TestExpiryDoesNotWait(t *testing.T) {
 
 // The goroutine that promotes a registry also sends Raft heartbeats, so timers start in batches. The
 // deadlines are the same, even while leases are granted, revoked and renewed.
-func TestManyClocksStartInParts(t *testing.T) {
-	const leases, ttl, extend = 10 * maxStarted, 100, 5 * time.Second
-	r, b, now := None(1), engine.NewBatch(), time.Now()
+func TestTimersStartInBatches(t *testing.T) {
+	const leases, ttl, extend = 10 * maxTimersStartedPerCall, 100, 5 * time.Second
+	r, b, now := NewEmpty(1), engine.NewBatch(), time.Now()
 	for id := range ID(leases) {
 		if err := r.Grant(b, id+1, ttl); err != nil {
 			t.Fatal(err)
@@ -41,8 +41,8 @@ func TestManyClocksStartInParts(t *testing.T) {
 	for range 2 { // the second time, all timers were running before
 		r.Promote(now, extend)
 		calls := 1
-		for before := r.queue.Len(); r.waiting > 0; calls++ {
-			if n := r.queue.Len() - before; n > 2*maxStarted {
+		for before := r.queue.Len(); r.pendingTimers > 0; calls++ {
+			if n := r.queue.Len() - before; n > 2*maxTimersStartedPerCall {
 				t.Fatalf("%d clocks started at once", n)
 			}
 			before = r.queue.Len()
@@ -61,7 +61,7 @@ func TestManyClocksStartInParts(t *testing.T) {
 				t.Fatalf("%d leases have expired", len(ids))
 			}
 		}
-		if calls < leases/maxStarted || r.queue.Len() != leases {
+		if calls < leases/maxTimersStartedPerCall || r.queue.Len() != leases {
 			t.Errorf("%d of %d clocks run after %d calls", r.queue.Len(), leases, calls)
 		}
 		now = now.Add(time.Minute)
@@ -73,9 +73,9 @@ func TestManyClocksStartInParts(t *testing.T) {
 
 // A put with a lease takes the registry's lock on the apply goroutine. It must not wait until a reader has
 // listed all keys of a large lease.
-func TestAttachBesideAllKeys(t *testing.T) {
+func TestAttachWhileListingKeys(t *testing.T) {
 	const keys = 200_000
-	r := None(1)
+	r := NewEmpty(1)
 	for id := range ID(2) {
 		if err := r.Grant(engine.NewBatch(), id+1, 10); err != nil {
 			t.Fatal(err)
@@ -124,8 +124,8 @@ func attachedBeside(t *testing.T, r *Registry, read func()) (attached int) {
 }
 
 // A lease that is restored twice exists only once, and renewals still work.
-func TestLeaseFilledInTwice(t *testing.T) {
-	r := None(1)
+func TestLeaseImportedTwice(t *testing.T) {
+	r := NewEmpty(1)
 	for range 2 {
 		r.restore(Lease{ID: 1, TTLSeconds: 10})
 	}

@@ -12,9 +12,9 @@ const retryInterval = 3 * time.Second
 
 const (
 	// maxRequeuedPerCall limits how many renewed leases one Expired call repositions in the queue.
-	maxDeferred = 4096
+	maxRequeuedPerCall = 4096
 	// maxTimersStartedPerCall limits the work of startPendingTimers to a few milliseconds.
-	maxStarted = 16384
+	maxTimersStartedPerCall = 16384
 )
 
 // Promote makes this registry the primary and starts the expiry timers. Each lease gets its full TTL plus
@@ -24,19 +24,19 @@ const (
 func (r *Registry) Promote(now time.Time, extend time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.primary, r.promoted, r.extension = true, now, max(extend, 0)
+	r.primary, r.promotedAt, r.extension = true, now, max(extend, 0)
 	r.promotions++
 	clear(r.unstarted)
-	r.queue, r.waiting = deadlines{}, len(r.list)
-	r.startSome(now)
+	r.queue, r.pendingTimers = expiryQueue{}, len(r.list)
+	r.startPendingTimers(now)
 }
 
 // startPendingTimers starts a bounded number of the timers that have not started since Promote.
-func (r *Registry) startSome(now time.Time) {
-	for n := 0; r.waiting > 0 && n < maxStarted; n++ {
-		r.waiting--
-		if e := r.list[r.waiting]; !r.runs(e) {
-			r.start(e, now)
+func (r *Registry) startPendingTimers(now time.Time) {
+	for n := 0; r.pendingTimers > 0 && n < maxTimersStartedPerCall; n++ {
+		r.pendingTimers--
+		if e := r.list[r.pendingTimers]; !r.timerRunning(e) {
+			r.startTimer(e, now)
 		}
 	}
 }
@@ -47,11 +47,11 @@ func (r *Registry) Demote() {
 	defer r.mu.Unlock()
 	r.primary = false
 	clear(r.unstarted)
-	r.queue, r.waiting = deadlines{}, 0
+	r.queue, r.pendingTimers = expiryQueue{}, 0
 }
 
 // timerRunning reports whether the expiry timer of a lease is running. The caller must hold mu.
-func (r *Registry) runs(e *entry) bool { return r.primary && e.promotion == r.promotions }
+func (r *Registry) timerRunning(e *entry) bool { return r.primary && e.promotion == r.promotions }
 
 // IsPrimary reports whether this registry tracks lease expiry, which is the case between Promote and Demote.
 func (r *Registry) IsPrimary() bool {
@@ -64,11 +64,11 @@ func (r *Registry) IsPrimary() bool {
 func (r *Registry) Renew(id ID, now time.Time) (ttlSeconds int64, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	e, err := r.running(id, now)
+	e, err := r.lookupWithTimer(id, now)
 	if err != nil {
 		return 0, err
 	}
-	if e.left(now) == 0 {
+	if e.remaining(now) == 0 {
 		return 0, ErrExpired
 	}
 	// Never move a deadline earlier, which would cancel the extension granted by Promote. The queue is not
@@ -84,29 +84,29 @@ func (r *Registry) Renew(id ID, now time.Time) (ttlSeconds int64, err error) {
 func (r *Registry) Remaining(id ID, now time.Time) (time.Duration, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	e, err := r.running(id, now)
+	e, err := r.lookupWithTimer(id, now)
 	if err != nil {
 		return 0, err
 	}
-	return e.left(now), nil
+	return e.remaining(now), nil
 }
 
 // ByExpiry returns all leases sorted by expiry time, with ties in grant order. A follower has no timers and
 // sorts by ID; etcd's followers use an arbitrary order. Leases granted or revoked during the call may be
 // missing.
 func (r *Registry) ByExpiry(now time.Time) []ID {
-	type due struct {
+	type leaseExpiry struct {
 		id    ID
 		at    time.Time
 		order uint64
 	}
 	r.mu.RLock()
-	all, primary := make([]due, 0, len(r.leases)), r.primary
+	all, primary := make([]leaseExpiry, 0, len(r.leases)), r.primary
 	for id, e := range r.leases {
-		d := due{id: id}
+		d := leaseExpiry{id: id}
 		if primary {
 			d.at, d.order = e.deadline, e.order
-			if !r.runs(e) {
+			if !r.timerRunning(e) {
 				d.at = r.firstDeadline(e, now)
 			}
 		}
@@ -117,7 +117,7 @@ func (r *Registry) ByExpiry(now time.Time) []ID {
 		}
 	}
 	r.mu.RUnlock()
-	slices.SortFunc(all, func(a, b due) int {
+	slices.SortFunc(all, func(a, b leaseExpiry) int {
 		return cmp.Or(a.at.Compare(b.at), cmp.Compare(a.order, b.order), cmp.Compare(a.id, b.id))
 	})
 	ids := make([]ID, len(all))
@@ -129,7 +129,7 @@ func (r *Registry) ByExpiry(now time.Time) []ID {
 
 // remaining returns the time until the lease expires, or 0 if it has expired. A lease that Expired has
 // reported stays expired even if the clock goes backward, because its revocation may be in flight.
-func (e *entry) left(now time.Time) time.Duration {
+func (e *entry) remaining(now time.Time) time.Duration {
 	if e.reported {
 		return 0
 	}
@@ -137,7 +137,7 @@ func (e *entry) left(now time.Time) time.Duration {
 }
 
 // lookupWithTimer returns a lease, starting its timer if necessary.
-func (r *Registry) running(id ID, now time.Time) (*entry, error) {
+func (r *Registry) lookupWithTimer(id ID, now time.Time) (*entry, error) {
 	if !r.primary {
 		return nil, ErrNotPrimary
 	}
@@ -145,13 +145,13 @@ func (r *Registry) running(id ID, now time.Time) (*entry, error) {
 	if !ok {
 		return nil, ErrNotFound
 	}
-	if !r.runs(e) {
-		r.start(e, now)
+	if !r.timerRunning(e) {
+		r.startTimer(e, now)
 	}
 	return e, nil
 }
 
-func (r *Registry) start(e *entry, now time.Time) {
+func (r *Registry) startTimer(e *entry, now time.Time) {
 	e.deadline = r.firstDeadline(e, now)
 	e.checkAt, e.reported, e.promotion = e.deadline, false, r.promotions
 	delete(r.unstarted, e.ID)
@@ -163,7 +163,7 @@ func (r *Registry) firstDeadline(e *entry, now time.Time) time.Time {
 	if _, granted := r.unstarted[e.ID]; granted {
 		return now.Add(e.ttl())
 	}
-	return r.promoted.Add(e.ttl() + r.extension)
+	return r.promotedAt.Add(e.ttl() + r.extension)
 }
 
 // Expired returns expired leases in order of expiry. Each lease costs the number of its keys, and at least 1;
@@ -181,11 +181,11 @@ func (r *Registry) Expired(now time.Time, limit int) (ids []ID, keys int) {
 		return nil, 0
 	}
 	for _, e := range r.unstarted {
-		r.start(e, now)
+		r.startTimer(e, now)
 	}
-	r.startSome(now)
-	var due []*entry
-	for deferred := 0; keys < limit && deferred < maxDeferred; {
+	r.startPendingTimers(now)
+	var expired []*entry
+	for requeued := 0; keys < limit && requeued < maxRequeuedPerCall; {
 		e := r.queue.first()
 		if e == nil || now.Before(e.checkAt) {
 			break
@@ -193,20 +193,20 @@ func (r *Registry) Expired(now time.Time, limit int) (ids []ID, keys int) {
 		if !e.reported && now.Before(e.deadline) {
 			e.checkAt = e.deadline
 			r.queue.fix(e)
-			deferred++
+			requeued++
 			continue
 		}
 		e.checkAt, e.reported = now.Add(retryInterval), true
 		r.queue.fix(e)
-		due = append(due, e)
+		expired = append(expired, e)
 		keys += max(1, len(e.keys))
 	}
 	// Previously reported leases leave the queue in retry order, so sort the result by deadline.
-	slices.SortFunc(due, func(a, b *entry) int {
+	slices.SortFunc(expired, func(a, b *entry) int {
 		return cmp.Or(a.deadline.Compare(b.deadline), cmp.Compare(a.ID, b.ID))
 	})
-	ids = make([]ID, len(due))
-	for i, e := range due {
+	ids = make([]ID, len(expired))
+	for i, e := range expired {
 		ids[i] = e.ID
 	}
 	return ids, keys
@@ -220,8 +220,8 @@ func (r *Registry) NextExpiry() (time.Time, bool) {
 		return time.Time{}, false
 	}
 	defer r.mu.RUnlock()
-	if len(r.unstarted) > 0 || r.waiting > 0 {
-		return r.promoted, true
+	if len(r.unstarted) > 0 || r.pendingTimers > 0 {
+		return r.promotedAt, true
 	}
 	if e := r.queue.first(); e != nil {
 		return e.checkAt, true

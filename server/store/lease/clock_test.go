@@ -31,7 +31,7 @@ func wantExpired(t *testing.T, r *lease.Registry, seconds float64, want ...lease
 	}
 }
 
-func TestFollowerHasNoClocks(t *testing.T) {
+func TestFollowerHasNoTimers(t *testing.T) {
 	r := newRegistry(t, 1)
 	check := func() {
 		t.Helper()
@@ -138,7 +138,7 @@ func TestRenewDoesNotRaceExpired(t *testing.T) {
 	}
 }
 
-func TestClockOfAGrantStartsWithTheFirstTime(t *testing.T) {
+func TestTimerStartsAtFirstCallAfterGrant(t *testing.T) {
 	r := newRegistry(t)
 	r.Promote(at(0), time.Minute)
 	for id := range lease.ID(3) {

@@ -8,19 +8,19 @@ import (
 // expiryQueue is a min-heap of leases ordered by checkAt. A renewal does not touch it: the lease is
 // repositioned when checkAt arrives, which is at most once per TTL. A timing wheel was rejected because it
 // rounds deadlines. Entries record their heap index, so that a revoked lease can be removed.
-type deadlines struct {
+type expiryQueue struct {
 	// entries is a heap. Invariant: entries[i].heapIndex == i.
 	entries []*entry
 }
 
-func (d *deadlines) push(e *entry) { heap.Push(d, e) }
+func (d *expiryQueue) push(e *entry) { heap.Push(d, e) }
 
-func (d *deadlines) fix(e *entry) { heap.Fix(d, int(e.heapIndex)) }
+func (d *expiryQueue) fix(e *entry) { heap.Fix(d, int(e.heapIndex)) }
 
-func (d *deadlines) remove(e *entry) { heap.Remove(d, int(e.heapIndex)) }
+func (d *expiryQueue) remove(e *entry) { heap.Remove(d, int(e.heapIndex)) }
 
 // first returns the entry with the earliest checkAt, or nil if the queue is empty.
-func (d *deadlines) first() *entry {
+func (d *expiryQueue) first() *entry {
 	if len(d.entries) == 0 {
 		return nil
 	}
@@ -29,27 +29,27 @@ func (d *deadlines) first() *entry {
 
 // The following methods implement heap.Interface.
 
-func (d *deadlines) Len() int { return len(d.entries) }
+func (d *expiryQueue) Len() int { return len(d.entries) }
 
-func (d *deadlines) Less(i, j int) bool {
+func (d *expiryQueue) Less(i, j int) bool {
 	a, b := d.entries[i], d.entries[j]
 	return cmp.Or(a.checkAt.Compare(b.checkAt), cmp.Compare(a.ID, b.ID)) < 0
 }
 
-func (d *deadlines) Swap(i, j int) {
+func (d *expiryQueue) Swap(i, j int) {
 	d.entries[i], d.entries[j] = d.entries[j], d.entries[i]
 	d.entries[i].heapIndex, d.entries[j].heapIndex = int32(i), int32(j)
 }
 
 // Push appends an *entry.
-func (d *deadlines) Push(x any) {
+func (d *expiryQueue) Push(x any) {
 	e := x.(*entry)
 	e.heapIndex = int32(len(d.entries))
 	d.entries = append(d.entries, e)
 }
 
 // Pop removes the last entry.
-func (d *deadlines) Pop() any {
+func (d *expiryQueue) Pop() any {
 	last := len(d.entries) - 1
 	e := d.entries[last]
 	d.entries[last] = nil

@@ -83,11 +83,11 @@ type Observer interface {
 	Renewed()
 }
 
-type unobserved struct{}
+type noopObserver struct{}
 
-func (unobserved) Granted(int64) {}
-func (unobserved) Revoked()      {}
-func (unobserved) Renewed()      {}
+func (noopObserver) Granted(int64) {}
+func (noopObserver) Revoked()      {}
+func (noopObserver) Renewed()      {}
 
 // Registry holds the leases of one keyspace.
 type Registry struct {
@@ -104,15 +104,15 @@ type Registry struct {
 	// primary is true between Promote and Demote.
 	primary bool
 	// queue holds every lease whose timer is running.
-	queue deadlines
+	queue expiryQueue
 	// pendingTimers is the number of leases at the start of list whose timers may not have started since
 	// Promote.
-	waiting int
+	pendingTimers int
 	// unstarted holds leases granted on the primary whose timers have not started. Grant does not read the
 	// clock, so the next call that receives the time starts them.
 	unstarted map[ID]*entry
 	// promotedAt and extension are the arguments of the last Promote call, and promotions counts the calls.
-	promoted   time.Time
+	promotedAt time.Time
 	extension  time.Duration
 	promotions uint32
 }
@@ -135,7 +135,7 @@ func rowKey(prefix engine.Prefix, id ID) []byte {
 // Open loads the leases of a keyspace. Attachments are stored with the keys in mvcc, so the caller must
 // attach the keys afterwards.
 func Open(e engine.Engine, prefix engine.Prefix) (*Registry, error) {
-	r := None(prefix)
+	r := NewEmpty(prefix)
 	err := Scan(e, prefix, func(l Lease) error { r.restore(l); return nil })
 	if err != nil {
 		return nil, err
@@ -149,7 +149,7 @@ func (r *Registry) restore(l Lease) {
 }
 
 func (r *Registry) add(l Lease) *entry {
-	if e, there := r.leases[l.ID]; there {
+	if e, exists := r.leases[l.ID]; exists {
 		e.Lease = l
 		return e
 	}
@@ -161,12 +161,12 @@ func (r *Registry) add(l Lease) *entry {
 }
 
 // NewEmpty returns an empty registry without reading the engine.
-func None(prefix engine.Prefix) *Registry {
-	return &Registry{prefix: prefix, observer: unobserved{}, leases: make(map[ID]*entry), unstarted: make(map[ID]*entry)}
+func NewEmpty(prefix engine.Prefix) *Registry {
+	return &Registry{prefix: prefix, observer: noopObserver{}, leases: make(map[ID]*entry), unstarted: make(map[ID]*entry)}
 }
 
-// Observe sets the observer. It must be called before anything else uses the registry.
-func (r *Registry) Observe(o Observer) { r.observer = o }
+// SetObserver sets the observer. It must be called before anything else uses the registry.
+func (r *Registry) SetObserver(o Observer) { r.observer = o }
 
 // Scan calls fn for every lease stored in r, in row order, until fn returns an error.
 func Scan(r engine.Reader, prefix engine.Prefix, fn func(Lease) error) error {
@@ -251,8 +251,8 @@ func (r *Registry) remove(id ID) *entry {
 	last := len(r.list) - 1
 	r.list[e.listIndex], r.list[last].listIndex = r.list[last], e.listIndex
 	r.list[last] = nil
-	r.list, r.waiting = r.list[:last], min(r.waiting, last)
-	if r.runs(e) {
+	r.list, r.pendingTimers = r.list[:last], min(r.pendingTimers, last)
+	if r.timerRunning(e) {
 		r.queue.remove(e)
 	}
 	r.observer.Revoked()
@@ -295,9 +295,9 @@ func (r *Registry) Lookup(id ID) (Lease, bool) {
 }
 
 // Keys returns the sorted keys attached to a lease. Keys attached or detached during the call may be missing.
-func (r *Registry) Keys(id ID) [][]byte { return sorted(r.keysOf(id)) }
+func (r *Registry) Keys(id ID) [][]byte { return sorted(r.unsortedKeys(id)) }
 
-func (r *Registry) keysOf(id ID) (keys [][]byte) {
+func (r *Registry) unsortedKeys(id ID) (keys [][]byte) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	e, ok := r.leases[id]
@@ -326,19 +326,19 @@ func (r *Registry) KeyCount(id ID) int {
 }
 
 // Find returns an arbitrary key of the lease for which match returns true.
-func (r *Registry) Find(id ID, is func(key []byte) bool) (key []byte, found bool) {
+func (r *Registry) Find(id ID, match func(key []byte) bool) (key []byte, found bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	e, ok := r.leases[id]
 	if !ok {
 		return nil, false
 	}
-	looked := 0
+	visited := 0
 	for k := range e.keys {
-		if key = append(key[:0], k...); is(key) {
+		if key = append(key[:0], k...); match(key) {
 			return key, true
 		}
-		if looked++; looked%1000 == 0 { // yield the lock to waiting writers
+		if visited++; visited%1000 == 0 { // yield the lock to waiting writers
 			r.mu.RUnlock()
 			r.mu.RLock()
 		}

@@ -118,7 +118,7 @@ func TestGrantsSurviveReopenPerPrefix(t *testing.T) {
 	}
 }
 
-func TestOpenRefusesDamage(t *testing.T) {
+func TestOpenRejectsCorruptRows(t *testing.T) {
 	prefix := engine.Prefix(1).Key([]byte("lease/"))
 	for name, row := range map[string][2][]byte{
 		"short ID":       {append(slices.Clone(prefix), 1, 2), append([]byte{1}, make([]byte, 8)...)},

@@ -18,12 +18,12 @@ type Revision = keyindex.Revision
 // Otherwise it returns ErrCompacted, and the caller must discard what fn received.
 func (s *Store) Changes(from Revision, to int64, fn func(at Revision, row []byte) (more bool)) (last int64, err error) {
 	to = min(to, s.Rev())
-	if lacking := s.nextDeletion(from.Main); lacking != 0 {
-		to = min(to, lacking-1)
+	if pendingRev := s.firstPendingRev(from.Main); pendingRev != 0 {
+		to = min(to, pendingRev-1)
 	}
-	if from.Main <= to && from.Main >= s.SweptTo() {
+	if from.Main <= to && from.Main >= s.OldestRetainedRev() {
 		from.Tombstone = false
-		err = s.engine.Scan(engine.Revisions, appendRowKey(nil, s.prefix, from), appendMain(nil, s.prefix, to+1), func(key, row []byte) (bool, error) {
+		err = s.engine.Scan(engine.Revisions, appendRowKey(nil, s.prefix, from), appendRevisionPrefix(nil, s.prefix, to+1), func(key, row []byte) (bool, error) {
 			at, err := parseRowKey(key)
 			return err == nil && fn(at, row), err
 		})
@@ -31,7 +31,7 @@ func (s *Store) Changes(from Revision, to int64, fn func(at Revision, row []byte
 	if err != nil {
 		return 0, fmt.Errorf("scan revisions from %d: %w", from.Main, err)
 	}
-	if from.Main < s.SweptTo() { // a sweep raises this revision before it removes any row
+	if from.Main < s.OldestRetainedRev() { // a sweep raises this revision before it removes any row
 		return 0, ErrCompacted
 	}
 	return to, nil
@@ -39,4 +39,4 @@ func (s *Store) Changes(from Revision, to int64, fn func(at Revision, row []byte
 
 // OldestRetainedRev returns the oldest revision whose rows are guaranteed to exist. It catches up with
 // CompactRev when CompactStep starts on that compaction.
-func (s *Store) SweptTo() int64 { return s.sweptTo.Load() }
+func (s *Store) OldestRetainedRev() int64 { return s.oldestRetained.Load() }

@@ -14,12 +14,12 @@ type sweep struct {
 	// target is the compact revision.
 	target int64
 	// olderReaders counts the active readers that started before the sweep.
-	wait *atomic.Int64
+	olderReaders *atomic.Int64
 	// hashScan runs hash over all rows before any is removed; both are nil afterwards. The checksum is
 	// discarded if the sweep was resumed after a restart, because some rows may be gone. If the store tracks
 	// its size, the scan also computes freedBytes, the size of the rows to remove.
 	hash       *hasher
-	hashing    *Reading
+	hashScan   *BackgroundScan
 	freedBytes int64
 	// next is the key at which the sweep resumes. Keys inserted before it have only revisions above target.
 	next []byte
@@ -32,7 +32,7 @@ type sweep struct {
 }
 
 // SweepStats counts finished sweeps and removed rows since the store was opened.
-type Swept struct {
+type SweepStats struct {
 	Sweeps, Rows uint64
 }
 
@@ -58,78 +58,78 @@ var errBatchOpen = errors.New("mvcc: CompactStep or DeleteStep called while a wr
 //
 // A key's oldest revisions are removed first and its tombstone last, so an interrupted sweep cannot resurrect
 // a deleted key.
-func (s *Store) CompactStep(maxRows int, beside func(*Reading)) (done bool, err error) {
+func (s *Store) CompactStep(maxRows int, offload func(*BackgroundScan)) (done bool, err error) {
 	if s.writer.open {
 		return false, errBatchOpen
 	}
-	if s.Deleting() {
+	if s.HasPendingDeletes() {
 		return false, nil
 	}
 	if s.sweep == nil {
 		if s.finished.Load() >= s.CompactRev() {
 			return true, nil
 		}
-		s.beginSweep(beside)
+		s.beginSweep(offload)
 	}
 	w := s.sweep
-	if hashed, err := s.hashed(maxRows); err != nil || !hashed || w.wait.Load() != 0 {
+	if hashed, err := s.pollHash(maxRows); err != nil || !hashed || w.olderReaders.Load() != 0 {
 		return false, err
 	}
 	b := engine.NewBatch()
 	more := s.collectGarbage(b, max(maxRows, 1))
 	if !more {
 		s.putMarker(b, finishedName, w.target)
-		s.noteSize(b, rowSize{rev: s.Rev(), finished: w.target, bytes: s.RowBytes() - w.freedBytes})
+		s.maybeStageSize(b, sizeRecord{rev: s.Rev(), finished: w.target, bytes: s.RowBytes() - w.freedBytes})
 	}
 	if b.Len() > 0 {
 		if err := s.engine.Apply(b); err != nil {
 			return false, fmt.Errorf("compact to revision %d: %w", w.target, err)
 		}
 	}
-	s.forget(w.removals)
+	s.removeFromIndex(w.removals)
 	if more {
 		return false, nil
 	}
-	s.swept.Sweeps++
+	s.sweepStats.Sweeps++
 	s.rowBytes.Add(-w.freedBytes)
 	s.sweep = nil
 	s.finished.Store(w.target)
-	return s.Settled(), nil
+	return s.BackgroundWorkDone(), nil
 }
 
 // SweepStats returns the totals of CompactStep. It must be called on the apply goroutine.
-func (s *Store) Swept() Swept { return s.swept }
+func (s *Store) SweepStats() SweepStats { return s.sweepStats }
 
-func (s *Store) beginSweep(beside func(*Reading)) {
+func (s *Store) beginSweep(offload func(*BackgroundScan)) {
 	s.mu.Lock()
-	w := &sweep{target: s.compacted.Load(), wait: &s.pinned[s.epoch]}
+	w := &sweep{target: s.compacted.Load(), olderReaders: &s.pinned[s.epoch]}
 	s.epoch = 1 - s.epoch
-	s.sweptTo.Store(w.target)
+	s.oldestRetained.Store(w.target)
 	s.mu.Unlock()
 	s.sweep = w
-	if s.finished.Load() >= s.resumed || s.countsRows() {
+	if s.finished.Load() >= s.compactedAtOpen || s.tracksRowBytes() {
 		w.hash = &hasher{store: s, compacted: s.finished.Load()}
 		w.hash.begin(w.target)
-		if s.countsRows() {
+		if s.tracksRowBytes() {
 			w.hash.sweepTo = w.target
 		}
-		w.hashing = NewReading(w.hash.run, beside)
+		w.hashScan = NewBackgroundScan(w.hash.run, offload)
 	}
 }
 
 // pollHash reports whether the sweep's hash scan has finished, and if so records its result.
-func (s *Store) hashed(maxRows int) (done bool, err error) {
+func (s *Store) pollHash(maxRows int) (done bool, err error) {
 	w := s.sweep
 	if w.hash == nil {
 		return true, nil
 	}
-	if done, err = w.hashing.Done(maxRows); err != nil || !done {
+	if done, err = w.hashScan.Done(maxRows); err != nil || !done {
 		return false, err
 	}
-	if s.finished.Load() >= s.resumed {
-		s.remember(compactionHash{rev: w.target, compacted: w.hash.compacted, hash: w.hash.sum})
+	if s.finished.Load() >= s.compactedAtOpen {
+		s.storeHash(compactionHash{rev: w.target, compacted: w.hash.compacted, hash: w.hash.sum})
 	}
-	w.freedBytes, w.hash, w.hashing = w.hash.freedBytes, nil, nil
+	w.freedBytes, w.hash, w.hashScan = w.hash.freedBytes, nil, nil
 	return true, nil
 }
 
@@ -156,7 +156,7 @@ func (s *Store) collectGarbage(b *engine.Batch, maxRows int) (more bool) {
 		more = true
 		return false
 	})
-	s.swept.Rows += uint64(maxRows - rows)
+	s.sweepStats.Rows += uint64(maxRows - rows)
 	return more
 }
 
@@ -169,11 +169,11 @@ func (s *Store) deleteRows(b *engine.Batch, id keyindex.ID, from, to int) {
 	}
 }
 
-func (s *Store) forget(removals []removal) {
+func (s *Store) removeFromIndex(removals []removal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range removals {
 		s.index.RemoveOldest(c.id, c.n)
 	}
-	s.noteFull()
+	s.updateFull()
 }

@@ -26,7 +26,7 @@ type Compaction struct {
 
 // currentRev returns the revision of a store whose last row has revision last. The result can be higher,
 // because the rows of later revisions may have been compacted away.
-func (c Compaction) newest(last int64) int64 { return max(last, c.Scheduled, firstRevision) }
+func (c Compaction) currentRev(last int64) int64 { return max(last, c.Scheduled, firstRevision) }
 
 // ReadCompaction reads the compaction markers of a keyspace without opening a Store.
 func ReadCompaction(r engine.Reader, prefix engine.Prefix) (c Compaction, err error) {
@@ -72,6 +72,6 @@ func putMarker(b *engine.Batch, prefix engine.Prefix, name []byte, rev int64) {
 func (s *Store) putMarker(b *engine.Batch, name []byte, rev int64) { putMarker(b, s.prefix, name, rev) }
 
 // IsCompactionMarker reports whether an engine.Meta key, without its keyspace prefix, is a compaction marker.
-func IsMarker(key []byte) bool {
+func IsCompactionMarker(key []byte) bool {
 	return bytes.Equal(key, scheduledName) || bytes.Equal(key, finishedName)
 }

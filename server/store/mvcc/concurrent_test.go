@@ -43,7 +43,7 @@ func TestReadersDuringWritesAndCompaction(t *testing.T) {
 			}
 		}()
 	}
-	beside := func(r *Reading) {
+	offload := func(r *BackgroundScan) {
 		wg.Go(func() {
 			for done := false; !done && !t.Failed(); {
 				var err error
@@ -79,7 +79,7 @@ func TestReadersDuringWritesAndCompaction(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.Publish()
-		if _, err := s.CompactStep(50, beside); err != nil {
+		if _, err := s.CompactStep(50, offload); err != nil {
 			t.Fatal(err)
 		}
 		if t.Failed() {
@@ -132,7 +132,7 @@ func (c *readerCheck) ok() bool {
 // value and a put without one.
 func (c *readerCheck) historyOK() bool {
 	from := c.s.Rev() - 4
-	_, err := c.s.History(from, from+10, 1<<20, AnySize, Wanted{Prev: EveryKey}, func(rev int64, evs []*mvccpb.Event) error {
+	_, err := c.s.History(from, from+10, 1<<20, AnySize, HistoryFilter{Prev: EveryKey}, func(rev int64, evs []*mvccpb.Event) error {
 		if rev <= max(2, from) {
 			return nil
 		}

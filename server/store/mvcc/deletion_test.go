@@ -55,7 +55,7 @@ func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (_ string, 
 	readStaged := func(w *Writer) {
 		read(func(key, end []byte, o RangeOptions) (RangeResult, error) {
 			want, err := w.Range(key, end, o)
-			if at := w.Now(); err == nil {
+			if at := w.ReadPoint(); err == nil {
 				later = append(later, func() {
 					got, err := at.Range(key, end, o)
 					if got.Rev = want.Rev; showRange(got, err) != showRange(want, nil) {
@@ -100,7 +100,7 @@ func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (_ string, 
 			}
 			rev, _, _ := w.End()
 			fmt.Fprintln(&answers, "revision", rev)
-			deletions += len(w.Deletions())
+			deletions += len(w.LargeDeletes())
 		}
 		if r.IntN(10) == 0 {
 			fmt.Fprintln(&answers, w.Compact(w.Rev()-r.Int64N(10)))
@@ -169,7 +169,7 @@ func TestSmallLeasesOfAnEmptyStore(t *testing.T) {
 	})
 	command(t, s, func(w *Writer) {
 		w.LimitDeletes(1)
-		if w.DeleteRange([]byte("k"), []byte("l")); w.IsSearchFaster(0, 1) || w.IsSearchFaster(0, 0) {
+		if w.DeleteRange([]byte("k"), []byte("l")); w.IsScanFaster(0, 1) || w.IsScanFaster(0, 0) {
 			t.Error("the index is searched for a lease with one key or none")
 		}
 	})
@@ -177,7 +177,7 @@ func TestSmallLeasesOfAnEmptyStore(t *testing.T) {
 
 func finishDeletes(t *testing.T, s *Store) {
 	t.Helper()
-	for s.Deleting() {
+	for s.HasPendingDeletes() {
 		if err := s.DeleteStep(100); err != nil {
 			t.Fatal(err)
 		}
@@ -220,7 +220,7 @@ func rowsIn(t *testing.T, r engine.Reader, space engine.Space, prefix []byte) (r
 
 // A store with large deletes returns the same results as one that writes tombstones immediately, whenever its
 // steps and restarts happen.
-func TestDeletesInStepsChangeNoAnswer(t *testing.T) {
+func TestLargeDeletesMatchImmediateDeletes(t *testing.T) {
 	for keys, batches := range map[int]int{12: 400, 300: 120, 6000: 12} {
 		t.Run(fmt.Sprint(keys, " keys"), func(t *testing.T) {
 			seed := rand.Uint64()
@@ -243,9 +243,9 @@ func TestDeletesInStepsChangeNoAnswer(t *testing.T) {
 					sameRows(t, inSteps, atOnce)
 					image = imageOf(t, inSteps.Store)
 				case 2:
-					if s, _, err := OpenImage(inSteps.engine, 1, bytes.NewReader(image), imageAt); err == nil {
+					if s, _, err := OpenCheckpoint(inSteps.engine, 1, bytes.NewReader(image), imageAt); err == nil {
 						inSteps = newTwin(t, s)
-					} else if !errors.Is(err, ErrNoImage) {
+					} else if !errors.Is(err, ErrCheckpointMismatch) {
 						t.Fatal(err)
 					}
 				default:
@@ -282,7 +282,7 @@ func deleting(t *testing.T) *Store {
 func TestOnlyCompleteRevisionsAreRead(t *testing.T) {
 	s := deleting(t)
 	history := func(from int64) (events string, next int64, err error) {
-		next, err = s.History(from, 8, 1<<20, AnySize, Wanted{Prev: EveryKey}, func(_ int64, evs []*mvccpb.Event) error {
+		next, err = s.History(from, 8, 1<<20, AnySize, HistoryFilter{Prev: EveryKey}, func(_ int64, evs []*mvccpb.Event) error {
 			events += showEvents(evs)
 			return nil
 		})
@@ -299,11 +299,11 @@ func TestOnlyCompleteRevisionsAreRead(t *testing.T) {
 	_, _, historyErr := history(7)
 	_, _, _, hashErr := s.HashKV(0)
 	for what, err := range map[string]error{"history": historyErr, "hash": hashErr, "copy": CheckDeletesWritten(s.engine, s.prefix)} {
-		if !errors.Is(err, ErrDeleting) {
-			t.Errorf("the %s: %v, want %v", what, err, ErrDeleting)
+		if !errors.Is(err, ErrDeletePending) {
+			t.Errorf("the %s: %v, want %v", what, err, ErrDeletePending)
 		}
 	}
-	if err := s.WriteImage(&memoryFile{}, atImage); err == nil {
+	if err := s.WriteCheckpoint(&memoryFile{}, atImage); err == nil {
 		t.Error("an image was written")
 	}
 
@@ -316,7 +316,7 @@ func TestOnlyCompleteRevisionsAreRead(t *testing.T) {
 }
 
 // Feature level 8 writes these bytes, so later versions must be able to read them.
-func TestNoteOfADelete(t *testing.T) {
+func TestRangeDeleteIntentFormat(t *testing.T) {
 	s := deleting(t)
 	const key, value = "\x00\x00\x00\x01mvcc/deleting/\x00\x00\x00\x00\x00\x00\x00\x07\x00\x00\x00\x00", "\x01\x00\x00\x00\x03\x00\x00\x00\x01be"
 	if got := rowsIn(t, s.engine, engine.Meta, s.prefix.Key()); !slices.Equal(got, []string{key + "=" + value}) {
@@ -334,7 +334,7 @@ func TestNoteOfADelete(t *testing.T) {
 }
 
 // Feature level 9 writes these bytes, so later versions must be able to read them.
-func TestNoteOfALease(t *testing.T) {
+func TestLeaseDeleteIntentFormat(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	command(t, s, func(w *Writer) {
 		for key, lease := range map[string]int64{"a": 0, "b": 7, "c": 8, "d": 7} {
@@ -355,12 +355,12 @@ func TestNoteOfALease(t *testing.T) {
 }
 
 // A ReadPoint can be read after a later compaction, until the sweep starts.
-func TestMomentBeforeACompaction(t *testing.T) {
+func TestReadPointBeforeCompaction(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	put(t, s, "k", "old")
-	var at Moment
+	var at ReadPoint
 	command(t, s, func(w *Writer) {
-		at = w.Now()
+		at = w.ReadPoint()
 		w.Put([]byte("k"), []byte("new"), 0)
 	})
 	batch(t, s, func(w *Writer) { _ = w.Compact(w.Rev()) })
@@ -401,7 +401,7 @@ func TestStepsKeepUpWithDeletes(t *testing.T) {
 				w.Put(fmt.Appendf(nil, "k%d/%d", round, i), nil, 0)
 			}
 		})
-		if err := s.DeleteStep(1); err != nil || s.Deleting() {
+		if err := s.DeleteStep(1); err != nil || s.HasPendingDeletes() {
 			t.Fatalf("after %d more puts and a step, the last delete is not finished: %v", keys, err)
 		}
 		command(t, s, func(w *Writer) {
@@ -412,19 +412,19 @@ func TestStepsKeepUpWithDeletes(t *testing.T) {
 }
 
 func FuzzDeletionNote(f *testing.F) {
-	d := Deletion{From: []byte("a"), To: []byte("b"), First: keyindex.Revision{Main: 9, Sub: 2}, Keys: 5000}
-	f.Add(deletionKey(0, d.First)[prefixLen+len(deletionName):], appendDeletion(nil, d))
+	d := LargeDelete{From: []byte("a"), To: []byte("b"), First: keyindex.Revision{Main: 9, Sub: 2}, Keys: 5000}
+	f.Add(deleteIntentKey(0, d.First)[prefixLen+len(deleteIntentName):], appendDeleteIntent(nil, d))
 	d.Lease = -3
-	f.Add(deletionKey(0, d.First)[prefixLen+len(deletionName):], appendDeletion(nil, d))
+	f.Add(deleteIntentKey(0, d.First)[prefixLen+len(deleteIntentName):], appendDeleteIntent(nil, d))
 	f.Fuzz(func(t *testing.T, at, value []byte) {
-		d, err := decodeDeletion(at, value)
+		d, err := decodeDeleteIntent(at, value)
 		if err != nil {
-			if !errors.Is(err, engine.ErrCorrupt) || !reflect.DeepEqual(d, Deletion{}) {
+			if !errors.Is(err, engine.ErrCorrupt) || !reflect.DeepEqual(d, LargeDelete{}) {
 				t.Fatalf("%x, %x: %+v, %v", at, value, d, err)
 			}
 			return
 		}
-		if !bytes.HasSuffix(deletionKey(0, d.First), at) || !bytes.Equal(appendDeletion(nil, d), value) {
+		if !bytes.HasSuffix(deleteIntentKey(0, d.First), at) || !bytes.Equal(appendDeleteIntent(nil, d), value) {
 			t.Fatalf("%x, %x gives %+v, which has other bytes", at, value, d)
 		}
 	})

@@ -43,7 +43,7 @@ var (
 	// ErrFutureRev means that the store has not reached the revision yet.
 	ErrFutureRev = errors.New("mvcc: required revision is a future revision")
 	// ErrWouldBlock means that a non-blocking read cannot be served; see RangeOptions.NonBlockingMaxBytes.
-	ErrWouldWait = errors.New("mvcc: the read would block")
+	ErrWouldBlock = errors.New("mvcc: the read would block")
 )
 
 // firstRevision is the revision of a store without any writes.
@@ -62,7 +62,7 @@ type RangeOptions struct {
 	Limit int64
 	// SkipCount leaves the result's Count undefined. A read at an old revision can then stop at its limit
 	// instead of visiting the remaining keys to count them.
-	Uncounted bool
+	SkipCount bool
 	// CountOnly omits the key-value pairs.
 	CountOnly bool
 	// KeysOnly omits values and leases, as etcd does since 3.7.
@@ -74,10 +74,10 @@ type RangeOptions struct {
 	EncodeTo []byte
 	// NonBlockingMaxBytes, if positive, makes the read fail with ErrWouldBlock unless it asks for one
 	// complete key-value pair that is in memory and at most this large.
-	NowBytes int
+	NonBlockingMaxBytes int
 	// Reserve, if set, is called repeatedly during the read with the number of bytes added to the result.
 	// Returning an error aborts the read. No lock is held during the call.
-	Grow func(sizeBytes int) error
+	Reserve func(sizeBytes int) error
 }
 
 // RangeResult is the result of Range.

@@ -20,18 +20,18 @@ type fetch struct {
 	kvs     []*mvccpb.KeyValue
 	pending []pendingPair
 	// expectedPairs is the number of pairs in the whole result, or 0 if unknown.
-	wanted int64
-	pairs  allocator[mvccpb.KeyValue]
+	expectedPairs int64
+	pairs         allocator[mvccpb.KeyValue]
 	// order lists the rows of one batch in revision order, in which engines read them fastest. keys and rows
 	// are parallel to it, and keyMem backs keys.
-	order  []place
+	order  []rowOrder
 	keyMem []byte
 	keys   [][]byte
 	rows   [][]byte
 	// toCache holds the rows to add to the row cache. skipCache is set if the rows have been overwritten and
 	// are not worth caching.
-	found       []cachedRow
-	overwritten bool
+	toCache   []cachedRow
+	skipCache bool
 	// copies, if set, receives copies of rows that a slow watcher may retain for long. A reference into the
 	// memory engine would also pin the memory around the row.
 	copies *copier
@@ -51,36 +51,36 @@ type pendingPair struct {
 }
 
 // releasedRow marks a row that was loaded and is no longer needed.
-var noRow = []byte{}
+var releasedRow = []byte{}
 
 // rowOrder maps a revision to the i-th pair of a batch.
-type place struct {
+type rowOrder struct {
 	main int64
 	sub  uint32
 	i    int32
 }
 
-var fetches = sync.Pool{New: func() any { return new(fetch) }}
+var fetchPool = sync.Pool{New: func() any { return new(fetch) }}
 
 // release returns the fetch to the pool.
 func (f *fetch) release() {
 	f.reset()
-	f.pairs, f.wanted, f.copies, f.stepBytes = allocator[mvccpb.KeyValue]{}, 0, nil, 0
-	fetches.Put(f)
+	f.pairs, f.expectedPairs, f.copies, f.stepBytes = allocator[mvccpb.KeyValue]{}, 0, nil, 0
+	fetchPool.Put(f)
 }
 
 func (f *fetch) reset() {
 	clear(f.kvs)
 	clear(f.pending)
 	clear(f.rows)
-	clear(f.found)
-	f.kvs, f.pending, f.rows, f.found = f.kvs[:0], f.pending[:0], f.rows[:0], f.found[:0]
+	clear(f.toCache)
+	f.kvs, f.pending, f.rows, f.toCache = f.kvs[:0], f.pending[:0], f.rows[:0], f.toCache[:0]
 	f.mem.Reset()
 }
 
 // load loads the pending rows and moves the pairs to the result. The caller must not hold Store.mu.
 func (v *view) load(f *fetch, res *RangeResult, o RangeOptions) error {
-	if err := v.store.fill(f, o.Grow); err != nil {
+	if err := v.store.loadRows(f, o.Reserve); err != nil {
 		return err
 	}
 	if o.EncodeTag != 0 {
@@ -88,13 +88,13 @@ func (v *view) load(f *fetch, res *RangeResult, o RangeOptions) error {
 		f.reset()
 		return nil
 	}
-	if o.Grow != nil && len(f.pending) == 0 {
-		if err := o.Grow(pairsBytes(f.kvs)); err != nil {
+	if o.Reserve != nil && len(f.pending) == 0 {
+		if err := o.Reserve(pairsBytes(f.kvs)); err != nil {
 			return err
 		}
 	}
-	if res.KVs == nil && f.wanted > 0 {
-		res.KVs = make([]*mvccpb.KeyValue, 0, f.wanted)
+	if res.KVs == nil && f.expectedPairs > 0 {
+		res.KVs = make([]*mvccpb.KeyValue, 0, f.expectedPairs)
 	}
 	res.KVs = append(res.KVs, f.kvs...)
 	f.reset()
@@ -104,28 +104,28 @@ func (v *view) load(f *fetch, res *RangeResult, o RangeOptions) error {
 // responseBufferBytes is the size of the buffers of an encoded result, unless a single pair is larger. Go
 // zeroes a new buffer without yielding to the garbage collector, and most other goroutines wait for the
 // collector, so one buffer for a whole large result would delay every request.
-const pieceBytes = 1 << 20
+const responseBufferBytes = 1 << 20
 
 // responseBuffers pools the buffers of sent responses. Faulting in new pages would cost more than copying the
 // pairs.
-var encodedMem sync.Pool
+var responseBuffers sync.Pool
 
 // ReleaseResponseBuffer returns a buffer to the pool. The caller must not use it afterwards.
-func Recycle(piece []byte) {
-	if cap(piece) <= pieceBytes {
-		encodedMem.Put(&piece)
+func ReleaseResponseBuffer(buf []byte) {
+	if cap(buf) <= responseBufferBytes {
+		responseBuffers.Put(&buf)
 	}
 }
 
 // NewResponseBuffer returns an empty buffer with capacity for size bytes. The capacity is at most twice the
 // size, because a response may wait long for its client and only its length is accounted for.
-func NewPiece(size int) []byte {
-	b, _ := encodedMem.Get().(*[]byte)
+func NewResponseBuffer(size int) []byte {
+	b, _ := responseBuffers.Get().(*[]byte)
 	switch {
 	case b == nil || cap(*b) < size: // add headroom for a slightly larger next response
-		return make([]byte, 0, max(size, min(size+size/4, pieceBytes)))
+		return make([]byte, 0, max(size, min(size+size/4, responseBufferBytes)))
 	case cap(*b) > 2*size:
-		encodedMem.Put(b)
+		responseBuffers.Put(b)
 		return make([]byte, 0, size)
 	}
 	return (*b)[:0]
@@ -140,12 +140,12 @@ func (f *fetch) encode(res *RangeResult, tag byte) {
 	if n := len(res.More); n > 0 {
 		last = &res.More[n-1]
 	} else if *last == nil {
-		*last = NewPiece(max(min(f.expectedBytes(), pieceBytes), encodedBytes(f.pending[0].row)))
+		*last = NewResponseBuffer(max(min(f.expectedBytes(), responseBufferBytes), encodedBytes(f.pending[0].row)))
 	}
 	for i := range f.pending {
 		row := f.pending[i].row
 		if size := encodedBytes(row); cap(*last)-len(*last) < size {
-			res.More = append(res.More, NewPiece(max(size, pieceBytes)))
+			res.More = append(res.More, NewResponseBuffer(max(size, responseBufferBytes)))
 			last = &res.More[len(res.More)-1]
 		}
 		*last = appendEncoded(*last, tag, row)
@@ -164,36 +164,36 @@ func (f *fetch) expectedBytes() (size int) {
 	for i := range f.pending {
 		size += encodedBytes(f.pending[i].row)
 	}
-	if n := int64(len(f.pending)); f.wanted > n {
-		return int(f.wanted*int64(size)/n) + size/8
+	if n := int64(len(f.pending)); f.expectedPairs > n {
+		return int(f.expectedPairs*int64(size)/n) + size/8
 	}
 	return size
 }
 
 // loadRows loads the rows of the pending pairs. All of them exist in the engine: only a sweep removes
 // published rows, and it removes none that a pinned reader can see.
-func (s *Store) fill(f *fetch, grow func(int) error) error {
-	part := fillRows
-	if grow != nil {
-		part = firstPart
+func (s *Store) loadRows(f *fetch, reserve func(int) error) error {
+	batchRows := maxFetchBatchRows
+	if reserve != nil {
+		batchRows = firstFetchBatchRows
 	}
 	for rest := f.pending; len(rest) > 0; {
-		n := min(len(rest), part)
-		counted, err := s.fillPart(f, rest[:n], grow)
+		n := min(len(rest), batchRows)
+		reservedBytes, err := s.loadBatch(f, rest[:n], reserve)
 		if err != nil {
 			return err
 		}
-		if grow != nil {
+		if reserve != nil {
 			size := 0
 			for i := range rest[:n] {
 				size += rest[i].sizeBytes()
 			}
-			if err := grow(size - counted); err != nil {
+			if err := reserve(size - reservedBytes); err != nil {
 				return err
 			}
-			part = min(max(cmp.Or(f.stepBytes, partBytes)*n/size, 1), fillRows)
+			batchRows = min(max(cmp.Or(f.stepBytes, fetchBatchBytes)*n/size, 1), maxFetchBatchRows)
 			if f.stepBytes > 0 { // grow slowly: rows loaded beyond the limit are read again later
-				part = min(part, 2*n)
+				batchRows = min(batchRows, 2*n)
 			}
 		}
 		rest = rest[n:]
@@ -220,33 +220,33 @@ func pairsBytes(kvs []*mvccpb.KeyValue) (n int) {
 
 // loadBatch loads the rows of one batch of pairs. If the engine needs several calls for them, it calls
 // reserve in between, and returns the number of bytes reserved that way.
-func (s *Store) fillPart(f *fetch, part []pendingPair, grow func(int) error) (counted int, err error) {
+func (s *Store) loadBatch(f *fetch, batch []pendingPair, reserve func(int) error) (reservedBytes int, err error) {
 	if s.cache != nil {
-		if err := s.cache.fill(part); err != nil {
+		if err := s.cache.fill(batch); err != nil {
 			return 0, err
 		}
 	}
-	if f.sort(part); len(f.order) == 0 {
+	if f.sort(batch); len(f.order) == 0 {
 		return 0, nil
 	}
 	clear(f.rows) // do not let the pool retain the rows
 	f.keyMem, f.keys, f.rows = f.keyMem[:0], f.keys[:0], f.rows[:0]
-	f.keyMem = slices.Grow(f.keyMem, len(part)*(rowKeyLen+1)) // preallocate, so that the slices in keys stay valid
+	f.keyMem = slices.Grow(f.keyMem, len(batch)*(rowKeyLen+1)) // preallocate, so that the slices in keys stay valid
 	for _, p := range f.order {
 		from := len(f.keyMem)
-		f.keyMem = appendRowKey(f.keyMem, s.prefix, part[p.i].at)
+		f.keyMem = appendRowKey(f.keyMem, s.prefix, batch[p.i].at)
 		f.keys = append(f.keys, f.keyMem[from:])
 		f.rows = append(f.rows, nil)
 	}
 	var mem *engine.Scratch
-	if part[0].kv == nil {
+	if batch[0].kv == nil {
 		mem = &f.mem
 	}
 	for done, read := 0, 0; ; {
 		if done == read {
 			n, err := s.getRows(f.keys[done:], f.rows[done:], mem)
 			if err != nil {
-				return counted, fmt.Errorf("read rows: %w", err)
+				return reservedBytes, fmt.Errorf("read rows: %w", err)
 			}
 			read += n
 		}
@@ -254,29 +254,29 @@ func (s *Store) fillPart(f *fetch, part []pendingPair, grow func(int) error) (co
 		if f.copies != nil && s.engine.InMemory() {
 			n = f.copyRows(f.rows[done:read])
 		}
-		clear(f.found)
-		f.found = f.found[:0]
+		clear(f.toCache)
+		f.toCache = f.toCache[:0]
 		size := 0
 		for i, p := range f.order[done : done+n] {
 			row := f.rows[done+i]
-			if err := part[p.i].take(row); err != nil {
-				return counted, err
+			if err := batch[p.i].setRow(row); err != nil {
+				return reservedBytes, err
 			}
-			f.found = append(f.found, cachedRow{rowID{p.main, p.sub}, row})
-			size += part[p.i].sizeBytes()
+			f.toCache = append(f.toCache, cachedRow{rowID{p.main, p.sub}, row})
+			size += batch[p.i].sizeBytes()
 		}
-		if s.cache != nil && !f.overwritten {
-			s.cache.add(f.found)
+		if s.cache != nil && !f.skipCache {
+			s.cache.add(f.toCache)
 		}
 		if done += n; done == len(f.keys) {
-			return counted, nil
+			return reservedBytes, nil
 		}
 		clear(f.rows[:done])
-		if grow != nil {
-			if err := grow(size); err != nil {
-				return counted, err
+		if reserve != nil {
+			if err := reserve(size); err != nil {
+				return reservedBytes, err
 			}
-			counted += size
+			reservedBytes += size
 		}
 	}
 }
@@ -286,7 +286,7 @@ func (s *Store) fillPart(f *fetch, part []pendingPair, grow func(int) error) (co
 func (f *fetch) copyRows(rows [][]byte) int {
 	size := 0
 	for i, row := range rows {
-		if size >= partBytes {
+		if size >= fetchBatchBytes {
 			return i
 		}
 		if row != nil {
@@ -305,11 +305,11 @@ func (f *fetch) sort(part []pendingPair) {
 		if part[i].row != nil {
 			continue
 		}
-		f.order = append(f.order, place{part[i].at.Main, part[i].at.Sub, int32(i)})
+		f.order = append(f.order, rowOrder{part[i].at.Main, part[i].at.Sub, int32(i)})
 		ascending = ascending && (i == 0 || part[i-1].at.Before(part[i].at))
 	}
 	if !ascending {
-		slices.SortFunc(f.order, func(a, b place) int {
+		slices.SortFunc(f.order, func(a, b rowOrder) int {
 			if a.main != b.main {
 				return cmp.Compare(a.main, b.main)
 			}
@@ -328,18 +328,18 @@ func (s *Store) getRows(keys, rows [][]byte, mem *engine.Scratch) (n int, err er
 
 // withRow calls use with the row of a revision. use may retain the row only if mayKeep is set. See
 // RangeOptions for nonBlockingMaxBytes.
-func (s *Store) withRow(at keyindex.Revision, nowBytes int, use func(row []byte, mayKeep bool) error) error {
-	tooLong := func(row []byte) bool { return nowBytes > 0 && len(row) > nowBytes }
+func (s *Store) withRow(at keyindex.Revision, nonBlockingMaxBytes int, use func(row []byte, mayKeep bool) error) error {
+	tooLong := func(row []byte) bool { return nonBlockingMaxBytes > 0 && len(row) > nonBlockingMaxBytes }
 	if s.cache != nil {
-		if row := s.cache.get(idOf(at)); row != nil && !tooLong(row) {
+		if row := s.cache.get(toRowID(at)); row != nil && !tooLong(row) {
 			return use(row, false)
 		}
-		if nowBytes > 0 {
-			return ErrWouldWait
+		if nonBlockingMaxBytes > 0 {
+			return ErrWouldBlock
 		}
 	}
-	f := fetches.Get().(*fetch)
-	defer fetches.Put(f)
+	f := fetchPool.Get().(*fetch)
+	defer fetchPool.Put(f)
 	f.keyMem = appendRowKey(f.keyMem[:0], s.prefix, at)
 	row, _, err := s.engine.Get(engine.Revisions, f.keyMem)
 	switch {
@@ -348,12 +348,12 @@ func (s *Store) withRow(at keyindex.Revision, nowBytes int, use func(row []byte,
 	case row == nil:
 		return missingRow(at)
 	case tooLong(row):
-		return ErrWouldWait
+		return ErrWouldBlock
 	}
 	if err := use(row, true); err != nil || s.cache == nil {
 		return err
 	}
-	s.cache.add([]cachedRow{{idOf(at), row}})
+	s.cache.add([]cachedRow{{toRowID(at), row}})
 	return nil
 }
 
@@ -362,7 +362,7 @@ func missingRow(at keyindex.Revision) error {
 }
 
 // setRow decodes a loaded row into the pair.
-func (m *pendingPair) take(row []byte) error {
+func (m *pendingPair) setRow(row []byte) error {
 	if row == nil {
 		return missingRow(m.at)
 	}
@@ -375,7 +375,7 @@ func (m *pendingPair) take(row []byte) error {
 	}
 	if m.keysOnly { // a key that aliases the row would retain the whole row
 		m.kv.Key, m.kv.Value, m.kv.Lease = bytes.Clone(m.kv.Key), nil, 0
-		m.row = noRow
+		m.row = releasedRow
 	}
 	return nil
 }

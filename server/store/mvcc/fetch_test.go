@@ -15,11 +15,11 @@ import (
 
 // A response may wait long for its client, so it must not use much more memory than is accounted for, even
 // with a pooled buffer.
-func TestAnswersTakeMemoryOfTheirSize(t *testing.T) {
+func TestResponseMemoryMatchesSize(t *testing.T) {
 	for range 10 {
-		Recycle(make([]byte, 0, pieceBytes))
-		for _, size := range []int{20 << 10, pieceBytes / 3} {
-			if got := cap(NewPiece(size)); got < size || got > 2*size {
+		ReleaseResponseBuffer(make([]byte, 0, responseBufferBytes))
+		for _, size := range []int{20 << 10, responseBufferBytes / 3} {
+			if got := cap(NewResponseBuffer(size)); got < size || got > 2*size {
 				t.Fatalf("an answer of %d bytes takes %d", size, got)
 			}
 		}
@@ -28,7 +28,7 @@ func TestAnswersTakeMemoryOfTheirSize(t *testing.T) {
 
 // The size limit stops a read promptly even if large pairs follow small ones.
 func TestLargePairsAfterSmallOnesAreCounted(t *testing.T) {
-	const small, large, limit = 2 * fillRows, 40, 3 << 20
+	const small, large, limit = 2 * maxFetchBatchRows, 40, 3 << 20
 	e := &slow{Engine: openEngine(t, t.TempDir())}
 	s := openStore(t, e)
 	command(t, s, func(w *Writer) {
@@ -41,19 +41,19 @@ func TestLargePairsAfterSmallOnesAreCounted(t *testing.T) {
 	})
 	for _, tag := range []byte{0, 1<<3 | 2} {
 		counted := 0
-		grow := func(n int) error {
+		reserve := func(n int) error {
 			if counted += n; counted > limit {
-				return errEnough
+				return errReadLimit
 			}
 			return nil
 		}
-		_, err := s.Range([]byte("a"), []byte("c"), RangeOptions{EncodeTag: tag, Grow: grow})
-		if !errors.Is(err, errEnough) || counted > limit+2*engine.ManyBytes {
+		_, err := s.Range([]byte("a"), []byte("c"), RangeOptions{EncodeTag: tag, Reserve: reserve})
+		if !errors.Is(err, errReadLimit) || counted > limit+2*engine.MaxGetManyBytes {
 			t.Errorf("tag %d: %d bytes were read for an answer of at most %d, error %v", tag, counted, limit, err)
 		}
 		counted = 0
 		everything := func(n int) error { counted += n; return nil }
-		r, err := s.Range([]byte("a"), []byte("c"), RangeOptions{EncodeTag: tag, Grow: everything})
+		r, err := s.Range([]byte("a"), []byte("c"), RangeOptions{EncodeTag: tag, Reserve: everything})
 		if want := small*(pairOverheadBytes+7) + large*(pairOverheadBytes+7+1<<20); err != nil || r.Count != small+large ||
 			counted < want || counted > want+want/100 {
 			t.Errorf("tag %d: %d bytes were counted for %d pairs, want %d, error %v", tag, counted, r.Count, want, err)
@@ -77,7 +77,7 @@ func (e *copying) GetMany(s engine.Space, keys, values [][]byte, mem *engine.Scr
 }
 
 // A keys-only read at an old revision does not retain the rows, whose values can be large.
-func TestOldKeysDoNotLieInTheirRows(t *testing.T) {
+func TestOldKeysDoNotAliasRows(t *testing.T) {
 	e := &copying{Engine: openEngine(t, t.TempDir())}
 	s := openStore(t, e)
 	var old int64
@@ -102,9 +102,9 @@ func TestOldKeysDoNotLieInTheirRows(t *testing.T) {
 }
 
 // No buffer of an encoded result exceeds responseBufferBytes, unless it holds a single larger pair.
-func TestLargeAnswersComeInPieces(t *testing.T) {
+func TestLargeResponsesUseSeveralBuffers(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
-	const keys, largest = 600, 2*pieceBytes + 5
+	const keys, largest = 600, 2*responseBufferBytes + 5
 	valueBytes := func(i int) int {
 		if i%300 == 0 {
 			return largest
@@ -125,7 +125,7 @@ func TestLargeAnswersComeInPieces(t *testing.T) {
 		}
 		n := 0
 		for i, piece := range append([][]byte{r.Encoded}, r.More...) {
-			if cap(piece) > pieceBytes && (cap(piece) > largest+100 || len(piece) < largest) {
+			if cap(piece) > responseBufferBytes && (cap(piece) > largest+100 || len(piece) < largest) {
 				t.Errorf("piece %d has %d bytes, and takes %d", i, len(piece), cap(piece))
 			}
 			for ; len(piece) > 0; n++ {
@@ -167,7 +167,7 @@ func TestPreviousValuesAreCountedWhileTheyAreCopied(t *testing.T) {
 	const large, limit = 100, 1 << 20
 	s := openStore(t, openEngine(t, t.TempDir()).(*slow).Engine)
 	command(t, s, func(w *Writer) {
-		for i := range firstPart {
+		for i := range firstFetchBatchRows {
 			w.Put(fmt.Appendf(nil, "a%d", i), nil, 0)
 		}
 		for i := range large {
@@ -178,7 +178,7 @@ func TestPreviousValuesAreCountedWhileTheyAreCopied(t *testing.T) {
 	w.Begin()
 	w.DeleteRange([]byte("a"), []byte("c"))
 	w.End()
-	if bytes, err := w.Finish(limit); err != nil || bytes > limit+partBytes+200<<10 {
+	if bytes, err := w.Finish(limit); err != nil || bytes > limit+fetchBatchBytes+200<<10 {
 		t.Errorf("%d bytes were read, %v; the limit is %d", bytes, err, limit)
 	}
 }

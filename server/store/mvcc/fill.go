@@ -11,21 +11,21 @@ import (
 )
 
 // ErrInvalidRow means that an imported row cannot be decoded or is out of revision order.
-var ErrNoRow = errors.New("mvcc: invalid or out-of-order row")
+var ErrInvalidRow = errors.New("mvcc: invalid or out-of-order row")
 
 // Importer populates a store with the rows of another store, in revision order. The engine keeps serving
 // other stores, but this one must not be read until the import is complete. Only the apply goroutine may use
 // an Importer.
-type Filler struct {
+type Importer struct {
 	s    *Store
 	last keyindex.Revision
 }
 
 // NewImporter returns an Importer that resumes after the rows already in the engine.
-func NewFiller(e engine.Engine, prefix engine.Prefix, m *Memory) (*Filler, error) {
-	f := &Filler{s: newShared(e, prefix, Compaction{Scheduled: notCompacted, Finished: notCompacted}, m)}
+func NewImporter(e engine.Engine, prefix engine.Prefix, m *WriterMemory) (*Importer, error) {
+	f := &Importer{s: newShared(e, prefix, Compaction{Scheduled: notCompacted, Finished: notCompacted}, m)}
 	var err error
-	if f.last, err = f.s.restore(maxSortedBytes); err != nil {
+	if f.last, err = f.s.rebuildIndex(maxSortedBytes); err != nil {
 		return nil, fmt.Errorf("rebuild the key index for prefix %d: %w", prefix, err)
 	}
 	return f, nil
@@ -36,7 +36,7 @@ type Row struct{ Key, Value []byte }
 
 // Add stages the next rows. It calls leaseChanged for each key whose lease changes; 0 means no lease. On
 // error, which wraps ErrInvalidRow, nothing is staged.
-func (f *Filler) Add(b *engine.Batch, rows []Row, moved func(key []byte, from, to int64)) error {
+func (f *Importer) Add(b *engine.Batch, rows []Row, leaseChanged func(key []byte, from, to int64)) error {
 	pairs, at := make([]mvccpb.KeyValue, len(rows)), make([]keyindex.Revision, len(rows))
 	last := f.last
 	var key []byte
@@ -44,10 +44,10 @@ func (f *Filler) Add(b *engine.Batch, rows []Row, moved func(key []byte, from, t
 		var err error
 		key = append(f.s.prefix.Append(key[:0]), r.Key...)
 		if at[i], err = readRow(key, r.Value, &pairs[i]); err != nil {
-			return fmt.Errorf("%w: %w", ErrNoRow, err)
+			return fmt.Errorf("%w: %w", ErrInvalidRow, err)
 		}
 		if !last.Before(at[i]) {
-			return fmt.Errorf("%w: revision %d.%d after %d.%d", ErrNoRow, at[i].Main, at[i].Sub, last.Main, last.Sub)
+			return fmt.Errorf("%w: revision %d.%d after %d.%d", ErrInvalidRow, at[i].Main, at[i].Sub, last.Main, last.Sub)
 		}
 		last = at[i]
 	}
@@ -55,7 +55,7 @@ func (f *Filler) Add(b *engine.Batch, rows []Row, moved func(key []byte, from, t
 		kv := &pairs[i]
 		if x := f.s.index; kv.Lease != 0 || x.HasLeases() {
 			if was := x.Lease(x.Find(kv.Key)); was != kv.Lease {
-				moved(kv.Key, was, kv.Lease)
+				leaseChanged(kv.Key, was, kv.Lease)
 			}
 		}
 		f.s.index.Restore(kv.Key, at[i], kv.CreateRevision, kv.Version, kv.Lease)
@@ -68,29 +68,29 @@ func (f *Filler) Add(b *engine.Batch, rows []Row, moved func(key []byte, from, t
 }
 
 // AttachedKeys is like Store.AttachedKeys for the rows imported so far.
-func (f *Filler) AttachedKeys(fn func(lease int64, key []byte)) { f.s.AttachedKeys(fn) }
+func (f *Importer) AttachedKeys(fn func(lease int64, key []byte)) { f.s.AttachedKeys(fn) }
 
 // Store completes the import and returns the store. It reads the compaction state from the markers in the
 // engine.
-func (f *Filler) Store() (*Store, error) {
+func (f *Importer) Store() (*Store, error) {
 	c, err := ReadCompaction(f.s.engine, f.s.prefix)
 	if err != nil {
 		return nil, err
 	}
 	f.s.finished.Store(c.Finished)
-	f.s.resumed = c.Scheduled
+	f.s.compactedAtOpen = c.Scheduled
 	f.s.compacted.Store(c.Scheduled)
-	f.s.sweptTo.Store(c.Scheduled)
-	f.s.begin(c.newest(f.last.Main))
+	f.s.oldestRetained.Store(c.Scheduled)
+	f.s.publishLoaded(c.currentRev(f.last.Main))
 	return f.s, nil
 }
 
 // RowBytes returns the size of the rows imported so far.
-func (f *Filler) RowBytes() int64 { return f.s.RowBytes() }
+func (f *Importer) RowBytes() int64 { return f.s.RowBytes() }
 
 // EachRow calls fn for each row of the revisions from..to, in order. A row is valid only during the call.
 func EachRow(r engine.Reader, prefix engine.Prefix, from, to int64, fn func(Row) error) error {
-	err := r.Scan(engine.Revisions, appendMain(nil, prefix, from), appendMain(nil, prefix, to+1), func(key, value []byte) (bool, error) {
+	err := r.Scan(engine.Revisions, appendRevisionPrefix(nil, prefix, from), appendRevisionPrefix(nil, prefix, to+1), func(key, value []byte) (bool, error) {
 		err := fn(Row{Key: key[len(prefix.Key()):], Value: value})
 		return err == nil, err
 	})

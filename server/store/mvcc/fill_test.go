@@ -14,7 +14,7 @@ import (
 // on the missing lease.
 func TestImportedTombstoneHasNoLease(t *testing.T) {
 	e := openEngine(t, t.TempDir())
-	f, err := NewFiller(e, 1, &Memory{})
+	f, err := NewImporter(e, 1, &WriterMemory{})
 	if err != nil {
 		t.Fatal(err)
 	}

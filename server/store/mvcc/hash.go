@@ -62,8 +62,8 @@ func (s *Store) HashKVInSteps(rev int64, pause func() error) (hash uint32, compa
 	if rev == 0 {
 		rev = currentRev
 	}
-	if lacking := s.index.NextDeletion(0); err == nil && lacking != 0 && lacking <= rev {
-		err = ErrDeleting
+	if pendingRev := s.index.FirstPendingRev(0); err == nil && pendingRev != 0 && pendingRev <= rev {
+		err = ErrDeletePending
 	}
 	if err != nil {
 		s.mu.RUnlock()
@@ -104,7 +104,7 @@ func (s *Store) CompactionHashes() []Hash {
 // storeHash records the hash of a compaction, evicting the oldest if necessary. It skips a compaction to
 // revision 0, because HashKV(0) means the latest revision. etcd does not skip it, and from then on returns
 // the hash of no rows for HashKV(0).
-func (s *Store) remember(c compactionHash) {
+func (s *Store) storeHash(c compactionHash) {
 	if c.rev == 0 {
 		return
 	}
@@ -125,8 +125,8 @@ type hasher struct {
 	// As in etcd, keepAt is rev if any key is visible at rev, and compacted otherwise. probe searches for
 	// such a key until probeDone is set.
 	rev, keepAt int64
-	look        walker
-	looked      bool
+	probe       walker
+	probeDone   bool
 	sum         uint32
 	// freedBytes is the size of the rows that a compaction to sweepTo removes. It is not computed if sweepTo
 	// is 0.
@@ -139,7 +139,7 @@ func (h *hasher) begin(rev int64) {
 	h.rev, h.keepAt = rev, h.compacted
 	h.sum = crc32.Update(0, castagnoli, []byte(hashSeed))
 	prefix := h.store.prefix
-	h.next, h.end = prefix.Key(), appendMain(nil, prefix, rev+1)
+	h.next, h.end = prefix.Key(), appendRevisionPrefix(nil, prefix, rev+1)
 	if rev < 0 {
 		h.end = h.next
 	}
@@ -147,13 +147,13 @@ func (h *hasher) begin(rev int64) {
 
 // run hashes up to maxRows rows and reports whether the hash is complete.
 func (h *hasher) run(maxRows int) (done bool, err error) {
-	for visits := maxRows * visitsPerRow; !h.looked; visits -= rangeChunk {
+	for visits := maxRows * visitsPerRow; !h.probeDone; visits -= maxKeysPerLock {
 		if visits <= 0 {
 			return false, nil
 		}
-		h.lookOn()
+		h.probeNextChunk()
 	}
-	h.next, err = h.store.engine.ScanStep(engine.Revisions, h.next, h.end, maxRows, h.row)
+	h.next, err = h.store.engine.ScanStep(engine.Revisions, h.next, h.end, maxRows, h.hashRow)
 	if err != nil {
 		return false, fmt.Errorf("hash rows: %w", err)
 	}
@@ -161,10 +161,10 @@ func (h *hasher) run(maxRows int) (done bool, err error) {
 }
 
 // probeNextChunk searches the next chunk of the index for a key that is visible at h.rev.
-func (h *hasher) lookOn() {
+func (h *hasher) probeNextChunk() {
 	x, found := h.store.index, false
 	h.store.mu.RLock()
-	more := h.look.chunk(x, func(id keyindex.ID, _ bool) bool {
+	more := h.probe.chunk(x, func(id keyindex.ID, _ bool) bool {
 		_, found = x.Visible(id, h.rev)
 		return !found
 	})
@@ -172,10 +172,10 @@ func (h *hasher) lookOn() {
 	if found {
 		h.keepAt = h.rev
 	}
-	h.looked = found || !more
+	h.probeDone = found || !more
 }
 
-func (h *hasher) row(key, row []byte) error {
+func (h *hasher) hashRow(key, row []byte) error {
 	at, err := parseRowKey(key)
 	if err != nil {
 		return err
@@ -187,7 +187,7 @@ func (h *hasher) row(key, row []byte) error {
 	}
 	hashed := true
 	if at.Main <= h.compacted {
-		if hashed, err = h.kept(at, row); err != nil {
+		if hashed, err = h.survivesCompaction(at, row); err != nil {
 			return err
 		}
 	}
@@ -216,7 +216,7 @@ func (h *hasher) countFreed(at keyindex.Revision, key, row []byte) error {
 // survivesCompaction reports whether a row at or below the compact revision is included in the hash. A
 // tombstone never is: compaction removes it below the compact revision, and etcd omits it at the compact
 // revision.
-func (h *hasher) kept(at keyindex.Revision, row []byte) (bool, error) {
+func (h *hasher) survivesCompaction(at keyindex.Revision, row []byte) (bool, error) {
 	if at.Tombstone {
 		return false, nil
 	}

@@ -120,7 +120,7 @@ func TestHashInSteps(t *testing.T) {
 
 // The hash of a compaction is computed while other commands run. It covers the rows from
 // before the compaction, and none of them is removed before it is done.
-func TestHashOfCompactionBesideCommands(t *testing.T) {
+func TestCompactionHashWithConcurrentWrites(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	for i := range 50 {
 		put(t, s, fmt.Sprint("key", i%20), fmt.Sprint(i))
@@ -130,9 +130,9 @@ func TestHashOfCompactionBesideCommands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var reading *Reading
+	var reading *BackgroundScan
 	step := func() bool {
-		done, err := s.CompactStep(1000, func(r *Reading) { reading = r })
+		done, err := s.CompactStep(1000, func(r *BackgroundScan) { reading = r })
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -30,7 +30,7 @@ const AnySize = math.MaxInt
 //
 // It returns ErrCompacted if from is below the compact revision. The compact revision itself can be read, as
 // in etcd.
-func (s *Store) History(from, to int64, maxBytes, largeBytes int, wanted Wanted, fn func(rev int64, evs []*mvccpb.Event) error) (next int64, err error) {
+func (s *Store) History(from, to int64, maxBytes, largeBytes int, filter HistoryFilter, fn func(rev int64, evs []*mvccpb.Event) error) (next int64, err error) {
 	to = min(to, s.Rev())
 	if from < s.CompactRev() {
 		return from, ErrCompacted
@@ -38,14 +38,14 @@ func (s *Store) History(from, to int64, maxBytes, largeBytes int, wanted Wanted,
 	if from > to {
 		return from, nil
 	}
-	switch lacking := s.nextDeletion(from); {
-	case lacking == 0:
-	case lacking == from:
-		return from, ErrDeleting
+	switch pendingRev := s.firstPendingRev(from); {
+	case pendingRev == 0:
+	case pendingRev == from:
+		return from, ErrDeletePending
 	default:
-		to = min(to, lacking-1)
+		to = min(to, pendingRev-1)
 	}
-	h := history{store: s, wanted: wanted, next: to + 1, maxBytes: maxBytes, largeBytes: largeBytes}
+	h := historyRead{store: s, filter: filter, next: to + 1, maxBytes: maxBytes, largeBytes: largeBytes}
 	var evs []*mvccpb.Event
 	if err = h.read(from); err == nil {
 		evs, err = h.events()
@@ -58,14 +58,14 @@ func (s *Store) History(from, to int64, maxBytes, largeBytes int, wanted Wanted,
 	if err != nil {
 		return from, err
 	}
-	if len(evs) == 0 && h.large {
+	if len(evs) == 0 && h.skippedLarge {
 		return h.next, ErrLargeRevision
 	}
 	return h.deliver(evs, fn)
 }
 
 // HistoryFilter selects the events and previous values that History reads.
-type Wanted struct {
+type HistoryFilter struct {
 	// Keys selects the keys whose events are returned. Nil selects all keys.
 	Keys *KeySet
 	// Prev reports whether a key's events need PrevKv. If Prev is nil, none do. PrevKv is omitted if the
@@ -77,9 +77,9 @@ type Wanted struct {
 func EveryKey([]byte) bool { return true }
 
 // historyRead is the state of one History call.
-type history struct {
+type historyRead struct {
 	store  *Store
-	wanted Wanted
+	filter HistoryFilter
 	// rows holds copies of the matching rows, in revision order.
 	rows   []historyRow
 	copies copier
@@ -93,7 +93,7 @@ type history struct {
 	// next is the next revision to read.
 	next int64
 	// skippedLarge is set if revision next was left out because of its size.
-	large bool
+	skippedLarge bool
 }
 
 type historyRow struct {
@@ -105,12 +105,12 @@ type historyRow struct {
 const eventBytes = 256
 
 // read collects the matching rows, starting at revision from.
-func (h *history) read(from int64) error {
+func (h *historyRead) read(from int64) error {
 	s := h.store
-	if h.wanted.Keys != nil {
-		h.skipBudget = s.lookupCost(h.wanted.Keys)
+	if h.filter.Keys != nil {
+		h.skipBudget = s.lookupCost(h.filter.Keys)
 	}
-	if err := s.engine.Scan(engine.Revisions, appendMain(nil, s.prefix, max(from, 0)), appendMain(nil, s.prefix, h.next), h.scanRow); err != nil {
+	if err := s.engine.Scan(engine.Revisions, appendRevisionPrefix(nil, s.prefix, max(from, 0)), appendRevisionPrefix(nil, s.prefix, h.next), h.scanRow); err != nil {
 		return fmt.Errorf("scan revisions from %d: %w", from, err)
 	}
 	if h.lookupFrom == 0 {
@@ -121,19 +121,19 @@ func (h *history) read(from int64) error {
 }
 
 // scanRow adds a scanned row if it matches the filter.
-func (h *history) scanRow(key, row []byte) (more bool, err error) {
+func (h *historyRead) scanRow(key, row []byte) (more bool, err error) {
 	at, err := parseRowKey(key)
 	if err != nil || h.endsBefore(at) {
 		return false, err
 	}
-	if h.wanted.Keys == nil {
+	if h.filter.Keys == nil {
 		return h.add(at, row), nil
 	}
 	var kv mvccpb.KeyValue
 	if err := DecodeRow(row, &kv); err != nil {
 		return false, fmt.Errorf("revision %d.%d: %w", at.Main, at.Sub, err)
 	}
-	if h.wanted.Keys.Contains(kv.Key) {
+	if h.filter.Keys.Contains(kv.Key) {
 		return h.add(at, row), nil
 	}
 	if h.skipBudget -= scanRowCost + len(row); h.skipBudget < 0 {
@@ -143,7 +143,7 @@ func (h *history) scanRow(key, row []byte) (more bool, err error) {
 }
 
 // endsBefore ends the read and returns true if maxBytes is reached and at starts a new revision.
-func (h *history) endsBefore(at Revision) bool {
+func (h *historyRead) endsBefore(at Revision) bool {
 	if n := len(h.rows); n == 0 || h.bytes < h.maxBytes || h.rows[n-1].at.Main == at.Main {
 		return false
 	}
@@ -152,8 +152,8 @@ func (h *history) endsBefore(at Revision) bool {
 }
 
 // add copies a row into the result. It returns false if the row's revision is dropped for being too large.
-func (h *history) add(at Revision, row []byte) bool {
-	if n := len(h.rows); n > 0 && h.bytes >= h.maxBytes && h.leavesOut(n) {
+func (h *historyRead) add(at Revision, row []byte) bool {
+	if n := len(h.rows); n > 0 && h.bytes >= h.maxBytes && h.dropIfLarge(n) {
 		return false
 	}
 	h.rows = append(h.rows, historyRow{at, h.copies.copy(row)})
@@ -162,7 +162,7 @@ func (h *history) add(at Revision, row []byte) bool {
 }
 
 // dropRevision removes the rows of revision main and all later revisions.
-func (h *history) dropRevision(main int64) {
+func (h *historyRead) dropRevision(main int64) {
 	n := len(h.rows)
 	for ; n > 0 && h.rows[n-1].at.Main >= main; n-- {
 		h.bytes -= len(h.rows[n-1].data)
@@ -173,17 +173,17 @@ func (h *history) dropRevision(main int64) {
 
 // dropIfLarge checks whether the first n rows exceed largeBytes. If so, it drops the revision of the n-th row
 // and all later ones, and returns true.
-func (h *history) leavesOut(n int) bool {
+func (h *historyRead) dropIfLarge(n int) bool {
 	if h.bytes+n*eventBytes <= h.largeBytes {
 		return false
 	}
-	h.next, h.large = h.rows[n-1].at.Main, true
+	h.next, h.skippedLarge = h.rows[n-1].at.Main, true
 	h.dropRevision(h.next)
 	return true
 }
 
 // events decodes the rows into events and loads the requested previous values.
-func (h *history) events() ([]*mvccpb.Event, error) {
+func (h *historyRead) events() ([]*mvccpb.Event, error) {
 	evs := make([]*mvccpb.Event, len(h.rows))
 	slots := make([]eventSlot, len(h.rows))
 	for i, r := range h.rows {
@@ -198,8 +198,8 @@ func (h *history) events() ([]*mvccpb.Event, error) {
 		}
 		evs[i] = &slot.event
 	}
-	if h.wanted.Prev != nil {
-		if err := h.prevs(slots); err != nil {
+	if h.filter.Prev != nil {
+		if err := h.loadPrevValues(slots); err != nil {
 			return nil, err
 		}
 	}
@@ -207,18 +207,18 @@ func (h *history) events() ([]*mvccpb.Event, error) {
 }
 
 // loadPrevValues loads the previous values. Once they reach maxBytes, it drops all later revisions.
-func (h *history) prevs(slots []eventSlot) error {
+func (h *historyRead) loadPrevValues(slots []eventSlot) error {
 	h.bytes = 0
-	for i, part := 0, rangeChunk; i < len(h.rows); {
+	for i, part := 0, maxKeysPerLock; i < len(h.rows); {
 		left := h.maxBytes - h.bytes
 		if left <= 0 { // the current revision must be completed anyway
-			left = partBytes
+			left = fetchBatchBytes
 		}
-		n, err := h.store.prevs(slots[i:min(i+part, len(h.rows))], h.wanted.Prev, left)
+		n, err := h.store.loadPrevValues(slots[i:min(i+part, len(h.rows))], h.filter.Prev, left)
 		if err != nil {
 			return err
 		}
-		if part = rangeChunk; n == 0 {
+		if part = maxKeysPerLock; n == 0 {
 			part = 1 // load the first value alone to guarantee progress
 			continue
 		}
@@ -230,7 +230,7 @@ func (h *history) prevs(slots []eventSlot) error {
 			continue
 		}
 		if h.endAfter(i - 1); i < len(h.rows) {
-			h.leavesOut(i)
+			h.dropIfLarge(i)
 		}
 	}
 	return nil
@@ -238,7 +238,7 @@ func (h *history) prevs(slots []eventSlot) error {
 
 // endAfter drops everything after the revision of the i-th row. It is called repeatedly for a large revision,
 // so it returns in constant time if there is nothing to drop.
-func (h *history) endAfter(i int) {
+func (h *historyRead) endAfter(i int) {
 	main := h.rows[i].at.Main
 	if h.rows[len(h.rows)-1].at.Main == main {
 		return
@@ -252,9 +252,9 @@ func (h *history) endAfter(i int) {
 // loadPrevValues loads the previous values of events, stopping after about maxBytes, and returns how many
 // leading events are complete. That can be 0, because values are loaded in revision order, not in event
 // order.
-func (s *Store) prevs(slots []eventSlot, wantsPrev func(key []byte) bool, maxBytes int) (n int, err error) {
-	f := fetches.Get().(*fetch)
-	f.copies, f.stepBytes = new(copier), min(maxBytes, partBytes)
+func (s *Store) loadPrevValues(slots []eventSlot, wantsPrev func(key []byte) bool, maxBytes int) (n int, err error) {
+	f := fetchPool.Get().(*fetch)
+	f.copies, f.stepBytes = new(copier), min(maxBytes, fetchBatchBytes)
 	defer f.release()
 	s.mu.RLock()
 	defer s.pin().unpin()
@@ -278,13 +278,13 @@ func (s *Store) prevs(slots []eventSlot, wantsPrev func(key []byte) bool, maxByt
 	}
 	s.mu.RUnlock()
 	size := 0
-	err = s.fill(f, func(more int) error {
+	err = s.loadRows(f, func(more int) error {
 		if size += more; size > maxBytes {
-			return errEnough
+			return errReadLimit
 		}
 		return nil
 	})
-	if err != nil && !errors.Is(err, errEnough) {
+	if err != nil && !errors.Is(err, errReadLimit) {
 		return 0, err
 	}
 	for i := range f.pending {
@@ -299,7 +299,7 @@ func (s *Store) prevs(slots []eventSlot, wantsPrev func(key []byte) bool, maxByt
 }
 
 // deliver calls fn with the events of each revision.
-func (h *history) deliver(evs []*mvccpb.Event, fn func(int64, []*mvccpb.Event) error) (int64, error) {
+func (h *historyRead) deliver(evs []*mvccpb.Event, fn func(int64, []*mvccpb.Event) error) (int64, error) {
 	for i := 0; i < len(evs); {
 		main := h.rows[i].at.Main
 		end := i + 1

@@ -23,7 +23,7 @@ const (
 
 // lookupCost estimates the cost of finding the changes of keys in the index.
 func (s *Store) lookupCost(keys *KeySet) (cost int) {
-	for part := range slices.Chunk(keys.ranges, rangeChunk) {
+	for part := range slices.Chunk(keys.ranges, maxKeysPerLock) {
 		s.mu.RLock()
 		for _, r := range part {
 			cost += seekRangeCost + visitKeyCost*s.index.EstimateLen(r.From, r.To)
@@ -34,7 +34,7 @@ func (s *Store) lookupCost(keys *KeySet) (cost int) {
 }
 
 // lookUp uses the index to add the matching rows of revisions from..h.next-1, without reading any other rows.
-func (h *history) lookUp(from int64) error {
+func (h *historyRead) lookUp(from int64) error {
 	s := h.store
 	s.mu.RLock()
 	l := lookup{from: from, to: h.next - 1, compacted: s.compacted.Load(), limit: max(h.maxBytes/eventBytes, 1)}
@@ -43,12 +43,12 @@ func (h *history) lookUp(from int64) error {
 	if from < l.compacted {
 		return ErrCompacted
 	}
-	for _, r := range h.wanted.Keys.ranges {
+	for _, r := range h.filter.Keys.ranges {
 		for more := true; more; {
 			s.mu.RLock()
 			r.From, more = l.visitChunk(s.index, r)
 			s.mu.RUnlock()
-			if len(l.changes) > 2*max(l.limit, l.kept) {
+			if len(l.changes) > 2*max(l.limit, l.trimmedLen) {
 				l.trim()
 			}
 		}
@@ -60,9 +60,9 @@ func (h *history) lookUp(from int64) error {
 
 // fetch loads the rows of changes until maxBytes is reached. The batch size starts small and doubles, so that
 // little is read in vain if the rows are large.
-func (h *history) fetch(changes []Revision) error {
+func (h *historyRead) fetch(changes []Revision) error {
 	var mem engine.Scratch
-	for part := firstPart; len(changes) > 0; part = min(2*part, rangeChunk) {
+	for part := firstFetchBatchRows; len(changes) > 0; part = min(2*part, maxKeysPerLock) {
 		keys := make([][]byte, min(part, len(changes)))
 		for i := range keys {
 			keys[i] = appendRowKey(make([]byte, 0, rowKeyLen+1), h.store.prefix, changes[i])
@@ -94,8 +94,8 @@ type lookup struct {
 	limit     int
 	// changes holds all changes of the visited keys in from..to. Until trim is called, it is unsorted and may
 	// include later changes. trimmedLen is its length after the last trim.
-	changes []Revision
-	kept    int
+	changes    []Revision
+	trimmedLen int
 }
 
 // visitChunk collects the changes of the first keys in r, and returns the key to resume at. The caller holds
@@ -103,7 +103,7 @@ type lookup struct {
 func (l *lookup) visitChunk(x *keyindex.Index, r KeyRange) (next []byte, more bool) {
 	keys, before := 0, len(l.changes)
 	x.Ascend(r.From, r.To, func(id keyindex.ID, _ bool) bool {
-		if keys+len(l.changes)-before >= rangeChunk {
+		if keys+len(l.changes)-before >= maxKeysPerLock {
 			next, more = x.AppendKey(nil, id), true
 			return false
 		}
@@ -137,6 +137,6 @@ func (l *lookup) trim() {
 	if len(l.changes) > l.limit {
 		l.to = min(l.to, l.changes[l.limit-1].Main)
 	}
-	l.kept, _ = slices.BinarySearchFunc(l.changes, Revision{Main: l.to + 1}, Revision.Compare)
-	l.changes = l.changes[:l.kept]
+	l.trimmedLen, _ = slices.BinarySearchFunc(l.changes, Revision{Main: l.to + 1}, Revision.Compare)
+	l.changes = l.changes[:l.trimmedLen]
 }

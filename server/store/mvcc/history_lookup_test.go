@@ -35,7 +35,7 @@ func TestHistoryReadsFewUnwantedRows(t *testing.T) {
 				}
 			})
 			deleted, _ := command(t, s, func(w *Writer) { w.LimitDeletes(100); remove(w) })
-			for s.Deleting() {
+			for s.HasPendingDeletes() {
 				if err := s.DeleteStep(keys); err != nil {
 					t.Fatal(err)
 				}
@@ -49,7 +49,7 @@ func TestHistoryReadsFewUnwantedRows(t *testing.T) {
 			})
 			for _, n := range []int{1, 300, 3000, keys} {
 				first := (keys - n) / 2
-				wanted := Wanted{Keys: NewKeySet(KeyRange{key(first), key(first + n)}), Prev: EveryKey}
+				wanted := HistoryFilter{Keys: NewKeySet(KeyRange{key(first), key(first + n)}), Prev: EveryKey}
 				e.asked.Store(0)
 				var got replayed
 				for from := deleted; from <= s.Rev(); {
@@ -94,7 +94,7 @@ func TestLookupDuringSweep(t *testing.T) {
 	var got replayed
 	e.fn = func() {
 		got = replayed{}
-		if _, err := s.History(rev, rev, 1<<20, AnySize, Wanted{Keys: NewKeySet(KeyRange{[]byte("k"), []byte("l")})}, got.add); err != nil {
+		if _, err := s.History(rev, rev, 1<<20, AnySize, HistoryFilter{Keys: NewKeySet(KeyRange{[]byte("k"), []byte("l")})}, got.add); err != nil {
 			t.Error(err)
 		}
 	}

@@ -64,7 +64,7 @@ func busyStore(t testing.TB, seed uint64, commands int) *Store {
 func imageOf(t testing.TB, s *Store) []byte {
 	t.Helper()
 	var f memoryFile
-	if err := s.WriteImage(&f, atImage); err != nil {
+	if err := s.WriteCheckpoint(&f, atImage); err != nil {
 		t.Fatal(err)
 	}
 	return f.data
@@ -72,15 +72,15 @@ func imageOf(t testing.TB, s *Store) []byte {
 
 // A store opened from its checkpoint equals one opened from its rows, and stays equal through further
 // changes.
-func TestImage(t *testing.T) { testImage(t, 0, 5) }
+func TestCheckpoint(t *testing.T) { testImage(t, 0, 5) }
 
-func TestSoakImage(t *testing.T) { testImage(t, 5, 40) }
+func TestSoakCheckpoint(t *testing.T) { testImage(t, 5, 40) }
 
 func testImage(t *testing.T, firstSeed, endSeed uint64) {
 	for seed := firstSeed; seed < endSeed; seed++ {
 		s := busyStore(t, seed, []int{0, 1, 30, 300, 3000}[seed%5])
 		image := imageOf(t, s)
-		read, _, err := OpenImage(s.engine, 1, bytes.NewReader(image), imageAt)
+		read, _, err := OpenCheckpoint(s.engine, 1, bytes.NewReader(image), imageAt)
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
@@ -93,12 +93,12 @@ func testImage(t *testing.T, firstSeed, endSeed uint64) {
 		if again := imageOf(t, read); !bytes.Equal(again, image) {
 			t.Errorf("seed %d: the image of what was read from an image is another", seed)
 		}
-		goOn(t, read, seed)
+		mutateAndCompare(t, read, seed)
 	}
 }
 
 // mutateAndCompare changes a store and compares it with one opened from its rows.
-func goOn(t *testing.T, s *Store, seed uint64) {
+func mutateAndCompare(t *testing.T, s *Store, seed uint64) {
 	t.Helper()
 	r := rand.New(rand.NewPCG(seed, 2))
 	for range 300 {
@@ -117,12 +117,12 @@ func goOn(t *testing.T, s *Store, seed uint64) {
 }
 
 // A checkpoint is rejected if the engine holds different rows than it was taken of.
-func TestImageOfAnotherMoment(t *testing.T) {
+func TestCheckpointMismatch(t *testing.T) {
 	s := busyStore(t, 1, 50)
 	image := imageOf(t, s)
 	refused := func(what string, e engine.Engine, prefix engine.Prefix, at Applied) {
 		t.Helper()
-		if _, _, err := OpenImage(e, prefix, bytes.NewReader(image), at); !errors.Is(err, ErrNoImage) {
+		if _, _, err := OpenCheckpoint(e, prefix, bytes.NewReader(image), at); !errors.Is(err, ErrCheckpointMismatch) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -130,13 +130,13 @@ func TestImageOfAnotherMoment(t *testing.T) {
 	refused("another term", s.engine, 1, Applied{imageAt.Index, imageAt.Term + 1})
 	refused("another prefix", s.engine, 2, imageAt)
 	last := s.engine
-	for range minNewer + 1 {
+	for range minReplayRows + 1 {
 		put(t, s, "many", "more")
 	}
 	refused("many revisions more", last, 1, imageAt)
 	image = imageOf(t, s)
 	b := engine.NewBatch()
-	b.DeleteRange(engine.Revisions, appendMain(nil, 1, s.Rev()), nil)
+	b.DeleteRange(engine.Revisions, appendRevisionPrefix(nil, 1, s.Rev()), nil)
 	if err := last.Apply(b); err != nil {
 		t.Fatal(err)
 	}
@@ -146,13 +146,13 @@ func TestImageOfAnotherMoment(t *testing.T) {
 	image = imageOf(t, s)
 	compact(t, s, s.Rev())
 	refused("a compaction", s.engine, 1, imageAt)
-	if err := s.WriteImage(new(memoryFile), atImage); !errors.Is(err, errUnsettled) {
+	if err := s.WriteCheckpoint(new(memoryFile), atImage); !errors.Is(err, errBackgroundWorkPending) {
 		t.Errorf("an image amid a compaction: %v", err)
 	}
 	sweepAll(t, s, 1)
 	refused("a compaction that is done", s.engine, 1, imageAt)
 	image = imageOf(t, s)
-	if _, _, err := OpenImage(s.engine, 1, bytes.NewReader(image), imageAt); err != nil {
+	if _, _, err := OpenCheckpoint(s.engine, 1, bytes.NewReader(image), imageAt); err != nil {
 		t.Error(err)
 	}
 }
@@ -170,16 +170,16 @@ func (f *changingFile) WriteAt(b []byte, at int64) (int, error) {
 
 // A checkpoint written during concurrent changes yields the same index as the rows, even after further
 // changes.
-func TestImageOfAChangingStore(t *testing.T) { testImageOfAChangingStore(t, 0, 2) }
+func TestCheckpointDuringWrites(t *testing.T) { testImageOfAChangingStore(t, 0, 2) }
 
-func TestSoakImageOfAChangingStore(t *testing.T) { testImageOfAChangingStore(t, 2, 20) }
+func TestSoakCheckpointDuringWrites(t *testing.T) { testImageOfAChangingStore(t, 2, 20) }
 
 func testImageOfAChangingStore(t *testing.T, firstSeed, endSeed uint64) {
 	for seed := firstSeed; seed < endSeed; seed++ {
 		s := busyStore(t, seed, 3000)
 		r := rand.New(rand.NewPCG(seed, 3))
 		const long = "/reg/long" // it has more revisions than are read at once
-		for range 3 * imageRevisions {
+		for range 3 * checkpointStepRevisions {
 			put(t, s, long, "")
 		}
 		change := func() {
@@ -194,38 +194,38 @@ func testImageOfAChangingStore(t *testing.T, firstSeed, endSeed uint64) {
 			}
 		}
 		f := &changingFile{change: change}
-		if err := s.WriteImage(f, atImage); err != nil {
+		if err := s.WriteCheckpoint(f, atImage); err != nil {
 			t.Fatal(err)
 		}
 		change()
 		later := Applied{imageAt.Index + seed%2, imageAt.Term + seed%2}
-		read, of, err := OpenImage(s.engine, 1, bytes.NewReader(f.data), later)
+		read, of, err := OpenCheckpoint(s.engine, 1, bytes.NewReader(f.data), later)
 		if err != nil || of != imageAt {
 			t.Fatalf("seed %d: image of %v, %v", seed, of, err)
 		}
 		if err := read.CompareIndex(s); err != nil {
 			t.Fatalf("seed %d: the image differs: %v", seed, err)
 		}
-		goOn(t, read, seed)
+		mutateAndCompare(t, read, seed)
 	}
 }
 
 // A compaction aborts a checkpoint, because it may remove rows that the checkpoint refers to.
-func TestCompactionDuringAnImage(t *testing.T) {
+func TestCompactionAbortsCheckpoint(t *testing.T) {
 	s := busyStore(t, 1, 3000)
 	f := &changingFile{change: func() {
-		if s.Settled() {
+		if s.BackgroundWorkDone() {
 			compact(t, s, s.Rev())
 		}
 	}}
-	if err := s.WriteImage(f, atImage); !errors.Is(err, errUnsettled) {
+	if err := s.WriteCheckpoint(f, atImage); !errors.Is(err, errBackgroundWorkPending) {
 		t.Errorf("got %v", err)
 	}
 }
 
 // A batch changes the index before the engine. A checkpoint that included such changes would be wrong after a
 // crash.
-func TestImageAmidABatch(t *testing.T) { synctest.Test(t, testImageAmidABatch) }
+func TestCheckpointDuringOpenBatch(t *testing.T) { synctest.Test(t, testImageAmidABatch) }
 
 func testImageAmidABatch(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
@@ -236,12 +236,12 @@ func testImageAmidABatch(t *testing.T) {
 		w.Begin()
 		w.Put([]byte("a"), nil, 0)
 		w.End()
-		if err := s.WriteImage(new(memoryFile), atImage); !errors.Is(err, errUnapplied) {
+		if err := s.WriteCheckpoint(new(memoryFile), atImage); !errors.Is(err, errBatchNotPublished) {
 			t.Errorf("got %v", err)
 		}
 	})
 	f := new(memoryFile)
-	if err := s.WriteImage(f, atImage); err != nil {
+	if err := s.WriteCheckpoint(f, atImage); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -249,7 +249,7 @@ func testImageAmidABatch(t *testing.T) {
 var writeImage = flag.Bool("image.write", false, "write testdata/image-v1")
 
 // The bytes of a checkpoint may change only with the format version.
-func TestImageGolden(t *testing.T) {
+func TestCheckpointGolden(t *testing.T) {
 	const name = "testdata/image-v1"
 	s := openStore(t, openEngine(t, t.TempDir()))
 	put(t, s, "a", "1")
@@ -272,13 +272,13 @@ func TestImageGolden(t *testing.T) {
 }
 
 // BenchmarkCheckpoint reads and writes the checkpoint of a million keys.
-func BenchmarkImage(b *testing.B) {
+func BenchmarkCheckpoint(b *testing.B) {
 	const n = 1_000_000
 	s, _ := benchFull(b, n)
 	image := imageOf(b, s)
 	b.Run("read", func(b *testing.B) {
 		for b.Loop() {
-			if _, _, err := OpenImage(s.engine, 1, bytes.NewReader(image), imageAt); err != nil {
+			if _, _, err := OpenCheckpoint(s.engine, 1, bytes.NewReader(image), imageAt); err != nil {
 				b.Fatal(err)
 			}
 		}

@@ -60,12 +60,12 @@ func (l *Loader) Rev(c Compaction) int64 {
 	for _, p := range l.parts {
 		last = max(last, p.last)
 	}
-	return c.newest(last)
+	return c.currentRev(last)
 }
 
 // StageSize stages the size record (see size.go), which OpenCheckpoint reads.
 func (l *Loader) StageSize(b *engine.Batch, c Compaction) {
-	n := rowSize{rev: l.Rev(c), finished: c.Finished}
+	n := sizeRecord{rev: l.Rev(c), finished: c.Finished}
 	for _, p := range l.parts {
 		n.bytes += p.sizeBytes
 	}
@@ -75,12 +75,12 @@ func (l *Loader) StageSize(b *engine.Batch, c Compaction) {
 // WriteCheckpoint writes the index checkpoint for an engine that has the loaded rows, the compaction state c
 // and the given applied entry. All parts must have ended. The checkpoint is usable only if c is finished. The
 // header is written last.
-func (l *Loader) WriteImage(w io.WriterAt, applied Applied, c Compaction) error {
+func (l *Loader) WriteCheckpoint(w io.WriterAt, applied Applied, c Compaction) error {
 	sorters := make([]*keyindex.Sorter, len(l.parts))
 	for i, p := range l.parts {
 		sorters[i] = p.sorter
 	}
-	return keyindex.WriteSorted(w, imageHeader(l.prefix, applied, l.Rev(c), c.Scheduled), sorters, func(lease int64, key []byte) {
+	return keyindex.WriteSorted(w, checkpointHeader(l.prefix, applied, l.Rev(c), c.Scheduled), sorters, func(lease int64, key []byte) {
 		if l.attached[lease] == nil {
 			l.attached[lease] = append([]byte{}, key...)
 		}

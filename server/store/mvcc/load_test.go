@@ -11,9 +11,9 @@ import (
 )
 
 // A Loader writes the same checkpoint as the store itself, for any key order and any split into parts.
-func TestLoaderWritesTheImageOfTheStore(t *testing.T) { testLoaderWritesTheImageOfTheStore(t, 0, 5) }
+func TestLoaderCheckpointMatchesStore(t *testing.T) { testLoaderWritesTheImageOfTheStore(t, 0, 5) }
 
-func TestSoakLoaderWritesTheImageOfTheStore(t *testing.T) {
+func TestSoakLoaderCheckpointMatchesStore(t *testing.T) {
 	testLoaderWritesTheImageOfTheStore(t, 5, 40)
 }
 
@@ -21,7 +21,7 @@ func testLoaderWritesTheImageOfTheStore(t *testing.T, firstSeed, endSeed uint64)
 	for seed := firstSeed; seed < endSeed; seed++ {
 		s := busyStore(t, seed, []int{0, 1, 30, 300, 3000}[seed%5])
 		for _, every := range []int{100, 1000, 1 << 30} {
-			if got, want := loadedImage(t, s, every), imageOf(t, s); !bytes.Equal(got, want) {
+			if got, want := loadedCheckpoint(t, s, every), imageOf(t, s); !bytes.Equal(got, want) {
 				t.Fatalf("seed %d, parts of %d rows: the image is another: %d and %d bytes", seed, every, len(got), len(want))
 			}
 		}
@@ -29,7 +29,7 @@ func testLoaderWritesTheImageOfTheStore(t *testing.T, firstSeed, endSeed uint64)
 }
 
 // loadedCheckpoint returns the checkpoint that a Loader builds from a store's rows, in parts of partRows.
-func loadedImage(t *testing.T, s *Store, partRows int) []byte {
+func loadedCheckpoint(t *testing.T, s *Store, partRows int) []byte {
 	t.Helper()
 	l, n := NewLoader(s.prefix), 0
 	part := l.Part()
@@ -65,7 +65,7 @@ func writtenImage(t *testing.T, l *Loader, c Compaction) []byte {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	if err := l.WriteImage(f, imageAt, c); err != nil {
+	if err := l.WriteCheckpoint(f, imageAt, c); err != nil {
 		t.Fatal(err)
 	}
 	image, err := os.ReadFile(f.Name())
@@ -86,12 +86,12 @@ func TestRestoreSortsTheFirstRows(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, sortedBytes := range []int{1, 1 << 30} {
-		read := newStore(s.engine, s.prefix, c, keyindex.New(), new(Memory))
-		last, err := read.restore(sortedBytes)
+		read := newStore(s.engine, s.prefix, c, keyindex.New(), new(WriterMemory))
+		last, err := read.rebuildIndex(sortedBytes)
 		if err != nil {
 			t.Fatal(err)
 		}
-		read.begin(c.newest(last.Main))
+		read.publishLoaded(c.currentRev(last.Main))
 		if err := s.CompareIndex(read); err != nil {
 			t.Errorf("with %d bytes for sorting: %v", sortedBytes, err)
 		}

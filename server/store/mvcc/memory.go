@@ -8,10 +8,10 @@ import "go.etcd.io/etcd/api/v3/mvccpb"
 const (
 	// copyChunkLen is the maximum size of a copier's chunk. A copy of at least separateCopyLen bytes gets its
 	// own allocation.
-	copyChunkLen = 16 << 10
-	ownCopyLen   = copyChunkLen / 4
+	copyChunkLen    = 16 << 10
+	separateCopyLen = copyChunkLen / 4
 	// maxSlabLen is the maximum number of key-value pairs or events in one allocation.
-	maxAllocated = 64
+	maxSlabLen = 64
 )
 
 // allocator hands out zero values from slabs. Slabs double in size, so that a small response uses little
@@ -23,7 +23,7 @@ type allocator[T any] struct {
 
 func (s *allocator[T]) next() *T {
 	if len(s.free) == 0 {
-		s.size = min(max(1, 2*s.size), maxAllocated)
+		s.size = min(max(1, 2*s.size), maxSlabLen)
 		s.free = make([]T, s.size)
 	}
 	v := &s.free[0]
@@ -39,7 +39,7 @@ type copier struct {
 }
 
 // ensureCapacity allocates a new chunk if the current one has fewer than n bytes free.
-func (c *copier) room(n int) {
+func (c *copier) ensureCapacity(n int) {
 	if len(c.chunk) < n {
 		c.size = min(max(2*c.size, 4*n, 512), copyChunkLen)
 		c.chunk = make([]byte, c.size)
@@ -48,10 +48,10 @@ func (c *copier) room(n int) {
 
 func (c *copier) copy(b []byte) []byte {
 	n := len(b)
-	if n >= ownCopyLen {
+	if n >= separateCopyLen {
 		return append(make([]byte, 0, n), b...)
 	}
-	c.room(n)
+	c.ensureCapacity(n)
 	to := c.chunk[:n:n]
 	c.chunk = c.chunk[n:]
 	copy(to, b)
@@ -59,12 +59,12 @@ func (c *copier) copy(b []byte) []byte {
 }
 
 // encodeRow returns the encoded row of kv, and makes kv's key and value alias it.
-func (c *copier) row(kv *mvccpb.KeyValue) []byte {
+func (c *copier) encodeRow(kv *mvccpb.KeyValue) []byte {
 	n := rowOverheadLen + len(kv.Key) + len(kv.Value)
-	if n >= ownCopyLen {
+	if n >= separateCopyLen {
 		return appendRow(make([]byte, 0, n), kv)
 	}
-	c.room(n)
+	c.ensureCapacity(n)
 	row := appendRow(c.chunk[:0], kv)
 	c.chunk = c.chunk[len(row):]
 	return row[:len(row):len(row)]

@@ -9,7 +9,7 @@ import (
 func TestLargeDeleteKeepsNoMemory(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	command(t, s, func(w *Writer) {
-		for i := range 3 * maxKeptLen {
+		for i := range 3 * maxReusedLen {
 			w.Put(fmt.Appendf(nil, "k%06d", i), nil, 0)
 		}
 	})
@@ -18,7 +18,7 @@ func TestLargeDeleteKeepsNoMemory(t *testing.T) {
 		t.Errorf("room for %d events is kept", n)
 	}
 	for _, rows := range s.writer.mem.rows {
-		if cap(rows) > maxKeptLen {
+		if cap(rows) > maxReusedLen {
 			t.Errorf("room for %d rows is kept", cap(rows))
 		}
 	}

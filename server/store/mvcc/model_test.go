@@ -331,7 +331,7 @@ func (r *modelRun) history() {
 	last := from - 1
 	odd := func(key []byte) bool { return key[len(key)-1]%2 == 1 }
 	wantsPrev := []func([]byte) bool{nil, EveryKey, odd}[r.rnd.IntN(3)]
-	next, err := r.s.History(from, to, r.rnd.IntN(500), AnySize, Wanted{Prev: wantsPrev}, func(rev int64, evs []*mvccpb.Event) error {
+	next, err := r.s.History(from, to, r.rnd.IntN(500), AnySize, HistoryFilter{Prev: wantsPrev}, func(rev int64, evs []*mvccpb.Event) error {
 		want := withPrevs(r.m.events[rev], wantsPrev)
 		if rev == r.m.compacted {
 			// The values before are compacted, and so may be all but the last
@@ -370,7 +370,7 @@ func (r *modelRun) historyOfKeys() {
 			return string(ev.Kv.Key) >= string(k.From) && (k.To == nil || string(ev.Kv.Key) < string(k.To))
 		})
 	}
-	wanted := Wanted{Keys: NewKeySet(slices.Clone(ranges)...), Prev: EveryKey}
+	wanted := HistoryFilter{Keys: NewKeySet(slices.Clone(ranges)...), Prev: EveryKey}
 	for from := max(r.m.compacted, 1, r.m.rev-r.rnd.Int64N(40)); from <= r.m.rev; {
 		got, last := map[int64][]*mvccpb.Event{}, from-1
 		next, err := r.s.History(from, r.m.rev, r.rnd.IntN(1500), AnySize, wanted, func(rev int64, evs []*mvccpb.Event) error {

@@ -2,18 +2,18 @@ package mvcc
 
 // ReadPoint is a position between two changes, possibly within one command. It lets another goroutine read
 // later what the command would have read at that position.
-type Moment struct {
+type ReadPoint struct {
 	s *Store
 	// next is the first change after the read point.
 	next Revision
 }
 
 // ReadPoint returns the position after all staged changes. It can be read once the batch is published.
-func (w *Writer) Now() Moment { return Moment{w.s, Revision{Main: w.rev + 1, Sub: w.sub}} }
+func (w *Writer) ReadPoint() ReadPoint { return ReadPoint{w.s, Revision{Main: w.rev + 1, Sub: w.sub}} }
 
 // Range returns what Writer.Range would have returned at the read point. A later compaction has no effect
 // until CompactStep starts on it; from then on, Range returns ErrCompacted.
-func (m Moment) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
+func (m ReadPoint) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
 	s, rev := m.s, o.Rev
 	s.mu.RLock()
 	v := view{store: s, current: s.published.Load()}
@@ -22,7 +22,7 @@ func (m Moment) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
 			v.before = m.next
 		}
 	}
-	if rev < s.SweptTo() {
+	if rev < s.OldestRetainedRev() {
 		s.mu.RUnlock()
 		return RangeResult{}, ErrCompacted
 	}

@@ -128,8 +128,8 @@ func (o *oracle) deleteRange(w *Writer, tx etcd.TxnWrite, key, end []byte) {
 
 func anyVisible(s *Store, rev int64) bool {
 	h := hasher{store: s, rev: rev, keepAt: -1}
-	for !h.looked {
-		h.lookOn()
+	for !h.probeDone {
+		h.probeNextChunk()
 	}
 	return h.keepAt == rev
 }

@@ -10,15 +10,15 @@ import (
 )
 
 // maxKeysPerLock is the maximum number of keys visited per acquisition of the index lock.
-const rangeChunk = 256
+const maxKeysPerLock = 256
 
 const (
 	// maxFetchBatchRows is the maximum number of rows loaded from the engine at a time.
-	fillRows = 16 * rangeChunk
+	maxFetchBatchRows = 16 * maxKeysPerLock
 	// A size-limited read first loads firstFetchBatchRows rows. From their size, it estimates how many rows
 	// make up fetchBatchBytes, and then loads that many at a time.
-	firstPart = 8
-	partBytes = 1 << 20
+	firstFetchBatchRows = 8
+	fetchBatchBytes     = 1 << 20
 	// pairOverheadBytes is the size of an encoded pair without its key and value.
 	pairOverheadBytes = 24
 )
@@ -82,12 +82,12 @@ func (v *view) read(key, end []byte, rev int64, o RangeOptions) (RangeResult, er
 	if len(end) == 0 && v.staged == nil && !o.CountOnly && !o.KeysOnly {
 		return v.readOne(key, rev, o)
 	}
-	if o.NowBytes > 0 {
+	if o.NonBlockingMaxBytes > 0 {
 		v.store.mu.RUnlock()
-		return RangeResult{}, ErrWouldWait
+		return RangeResult{}, ErrWouldBlock
 	}
 	res := RangeResult{Rev: v.current}
-	f := fetches.Get().(*fetch)
+	f := fetchPool.Get().(*fetch)
 	defer f.release()
 	if len(end) == 0 {
 		if id := v.store.index.Find(key); id != 0 && v.collect(f, id, rev, o) {
@@ -97,20 +97,20 @@ func (v *view) read(key, end []byte, rev int64, o RangeOptions) (RangeResult, er
 		return res, v.load(f, &res, o)
 	}
 	to := UpperBound(end)
-	known := rev == v.current && v.before.Main == 0
-	if known {
+	countKnown := rev == v.current && v.before.Main == 0
+	if countKnown {
 		res.Count = v.count(key, to)
 		if o.CountOnly {
 			v.store.mu.RUnlock()
 			return res, nil
 		}
-		f.wanted = wanted(res.Count, o.Limit)
+		f.expectedPairs = limitCount(res.Count, o.Limit)
 	}
-	return res, v.readRange(f, &res, key, to, rev, o, known)
+	return res, v.readRange(f, &res, key, to, rev, o, countKnown)
 }
 
 // singleResult holds the result of a single-key read in one allocation.
-type single struct {
+type singleResult struct {
 	kv  mvccpb.KeyValue
 	kvs [1]*mvccpb.KeyValue
 }
@@ -129,7 +129,7 @@ func (v *view) readOne(key []byte, rev int64, o RangeOptions) (RangeResult, erro
 		return res, nil
 	}
 	sizeBytes := pairOverheadBytes
-	err := s.withRow(at, o.NowBytes, func(row []byte, mayKeep bool) error {
+	err := s.withRow(at, o.NonBlockingMaxBytes, func(row []byte, mayKeep bool) error {
 		if sizeBytes += len(row); o.EncodeTag != 0 {
 			res.Encoded = appendEncoded(slices.Grow(o.EncodeTo, encodedBytes(row)), o.EncodeTag, row)
 			return nil
@@ -137,12 +137,12 @@ func (v *view) readOne(key []byte, rev int64, o RangeOptions) (RangeResult, erro
 		if !mayKeep {
 			row = bytes.Clone(row)
 		}
-		answer := new(single)
-		answer.kvs[0], res.KVs = &answer.kv, answer.kvs[:]
-		return (&pendingPair{kv: &answer.kv, at: at}).take(row)
+		result := new(singleResult)
+		result.kvs[0], res.KVs = &result.kv, result.kvs[:]
+		return (&pendingPair{kv: &result.kv, at: at}).setRow(row)
 	})
-	if err == nil && o.Grow != nil {
-		err = o.Grow(sizeBytes)
+	if err == nil && o.Reserve != nil {
+		err = o.Reserve(sizeBytes)
 	}
 	if err != nil {
 		return RangeResult{Rev: v.current}, err
@@ -152,7 +152,7 @@ func (v *view) readOne(key []byte, rev int64, o RangeOptions) (RangeResult, erro
 }
 
 // limitCount returns how many of count pairs a read with the given limit returns.
-func wanted(count, limit int64) int64 {
+func limitCount(count, limit int64) int64 {
 	if limit > 0 {
 		return min(count, limit)
 	}
@@ -170,16 +170,16 @@ func (v *view) count(from, to []byte) int64 {
 // readRange reads a range in chunks. It must be called with Store.mu read-locked, and releases it. Dropping
 // the lock between chunks is safe: revisions up to rev are immutable, later ones are ignored, and the
 // reader's pin keeps the sweep from removing any.
-func (v *view) readRange(f *fetch, res *RangeResult, from, to []byte, rev int64, o RangeOptions, known bool) error {
+func (v *view) readRange(f *fetch, res *RangeResult, from, to []byte, rev int64, o RangeOptions, countKnown bool) error {
 	walk := walker{from: from, to: to}
-	pairs := !o.CountOnly
+	wantPairs := !o.CountOnly
 	limit := o.Limit
 	var total, pairsRead int64
 	for {
 		more := walk.chunk(v.store.index, func(id keyindex.ID, _ bool) bool {
 			full := o.CountOnly || limit > 0 && pairsRead >= limit
 			if full {
-				if known || o.Uncounted && pairs {
+				if countKnown || o.SkipCount && wantPairs {
 					return false
 				}
 				if _, ok := v.visible(id, rev); ok {
@@ -194,7 +194,7 @@ func (v *view) readRange(f *fetch, res *RangeResult, from, to []byte, rev int64,
 			return true
 		})
 		v.store.mu.RUnlock()
-		if pairs && (!more || len(f.pending) >= fillRows || len(f.kvs) > len(f.pending)) {
+		if wantPairs && (!more || len(f.pending) >= maxFetchBatchRows || len(f.kvs) > len(f.pending)) {
 			if err := v.load(f, res, o); err != nil {
 				return err
 			}
@@ -202,14 +202,14 @@ func (v *view) readRange(f *fetch, res *RangeResult, from, to []byte, rev int64,
 		if !more {
 			break
 		}
-		if o.Grow != nil { // lets the caller abort if its client has gone away
-			if err := o.Grow(0); err != nil {
+		if o.Reserve != nil { // lets the caller abort if its client has gone away
+			if err := o.Reserve(0); err != nil {
 				return err
 			}
 		}
 		v.store.mu.RLock()
 	}
-	if !known {
+	if !countKnown {
 		res.Count = total
 	}
 	return nil
@@ -227,7 +227,7 @@ type walker struct {
 func (w *walker) chunk(x *keyindex.Index, fn func(id keyindex.ID, live bool) bool) (more bool) {
 	n := 0
 	x.Ascend(w.from, w.to, func(id keyindex.ID, live bool) bool {
-		if n == rangeChunk {
+		if n == maxKeysPerLock {
 			w.next = x.AppendKey(w.next[:0], id)
 			w.from, more = w.next, true
 			return false
@@ -258,7 +258,7 @@ func (v *view) collect(f *fetch, id keyindex.ID, rev int64, o RangeOptions) bool
 		kv.CreateRevision, kv.Version = x.Generation(id)
 		kv.ModRevision = at.Main
 	case v.staged != nil && at.Main > v.staged.base:
-		row := v.staged.row(at)
+		row := v.staged.stagedKV(at)
 		kv.Key, kv.CreateRevision, kv.ModRevision, kv.Version = row.Key, row.CreateRevision, row.ModRevision, row.Version
 		if !o.KeysOnly {
 			kv.Value, kv.Lease = row.Value, row.Lease

@@ -4,25 +4,25 @@ import "sync/atomic"
 
 // BackgroundScan is a read-only task that must finish before rows are removed. It can take long on a slow
 // volume, so the apply goroutine hands it to another goroutine if one is available.
-type Reading struct {
-	step   func(maxRows int) (done bool, err error)
-	beside bool
-	done   atomic.Bool
+type BackgroundScan struct {
+	step      func(maxRows int) (done bool, err error)
+	offloaded bool
+	done      atomic.Bool
 }
 
 // NewBackgroundScan returns a scan whose step function reads up to about maxRows rows and reports whether it
 // is done. offload hands the scan to another goroutine, which calls Step. If offload is nil, Done runs the
 // steps instead.
-func NewReading(step func(maxRows int) (done bool, err error), beside func(*Reading)) *Reading {
-	r := &Reading{step: step, beside: beside != nil}
-	if r.beside {
-		beside(r)
+func NewBackgroundScan(step func(maxRows int) (done bool, err error), offload func(*BackgroundScan)) *BackgroundScan {
+	r := &BackgroundScan{step: step, offloaded: offload != nil}
+	if r.offloaded {
+		offload(r)
 	}
 	return r
 }
 
 // Step runs one step of the scan and reports whether it was the last. Any error comes from the engine.
-func (r *Reading) Step(maxRows int) (done bool, err error) {
+func (r *BackgroundScan) Step(maxRows int) (done bool, err error) {
 	done, err = r.step(max(maxRows, 1))
 	if err != nil {
 		return false, err
@@ -33,8 +33,8 @@ func (r *Reading) Step(maxRows int) (done bool, err error) {
 
 // Done reports whether the scan has finished, running one step first if it was not offloaded. Only the apply
 // goroutine may call it.
-func (r *Reading) Done(maxRows int) (bool, error) {
-	if r.beside {
+func (r *BackgroundScan) Done(maxRows int) (bool, error) {
+	if r.offloaded {
 		return r.done.Load(), nil
 	}
 	return r.Step(maxRows)

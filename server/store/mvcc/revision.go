@@ -9,34 +9,34 @@ import (
 )
 
 const (
-	prefixLen    = 4
-	revisionLen  = 8 + 1 + 8
-	rowKeyLen    = prefixLen + revisionLen
-	separator    = '_'
-	tombstoneEnd = 't'
+	prefixLen       = 4
+	revisionLen     = 8 + 1 + 8
+	rowKeyLen       = prefixLen + revisionLen
+	separator       = '_'
+	tombstoneSuffix = 't'
 )
 
 // appendRowKey appends the engine key of a revision.
 func appendRowKey(dst []byte, prefix engine.Prefix, at keyindex.Revision) []byte {
-	dst = appendMain(dst, prefix, at.Main)
+	dst = appendRevisionPrefix(dst, prefix, at.Main)
 	dst = append(dst, separator)
 	dst = binary.BigEndian.AppendUint64(dst, uint64(at.Sub))
 	if at.Tombstone {
-		dst = append(dst, tombstoneEnd)
+		dst = append(dst, tombstoneSuffix)
 	}
 	return dst
 }
 
 // appendRevisionPrefix appends the prefix shared by all engine keys of a main revision. A scan from that
 // revision starts there.
-func appendMain(dst []byte, prefix engine.Prefix, main int64) []byte {
+func appendRevisionPrefix(dst []byte, prefix engine.Prefix, main int64) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(prefix))
 	return binary.BigEndian.AppendUint64(dst, uint64(main))
 }
 
 // parseRowKey decodes an engine key.
 func parseRowKey(key []byte) (keyindex.Revision, error) {
-	tombstone := len(key) == rowKeyLen+1 && key[rowKeyLen] == tombstoneEnd
+	tombstone := len(key) == rowKeyLen+1 && key[rowKeyLen] == tombstoneSuffix
 	if len(key) != rowKeyLen && !tombstone || key[prefixLen+8] != separator {
 		return keyindex.Revision{}, fmt.Errorf("mvcc: malformed row key %x: %w", key, engine.ErrCorrupt)
 	}

@@ -26,17 +26,17 @@ const rowOverheadLen = 6 * (1 + binary.MaxVarintLen64)
 // alias dst afterwards.
 func appendRow(dst []byte, kv *mvccpb.KeyValue) []byte {
 	dst = appendBytesField(dst, tagKey, kv.Key)
-	kv.Key = last(dst, len(kv.Key))
+	kv.Key = tail(dst, len(kv.Key))
 	dst = appendIntField(dst, tagCreated, kv.CreateRevision)
 	dst = appendIntField(dst, tagMod, kv.ModRevision)
 	dst = appendIntField(dst, tagVersion, kv.Version)
 	dst = appendBytesField(dst, tagValue, kv.Value)
-	kv.Value = last(dst, len(kv.Value))
+	kv.Value = tail(dst, len(kv.Value))
 	return appendIntField(dst, tagLease, kv.Lease)
 }
 
 // tail returns the last n bytes of b.
-func last(b []byte, n int) []byte { return b[len(b)-n : len(b) : len(b)] }
+func tail(b []byte, n int) []byte { return b[len(b)-n : len(b) : len(b)] }
 
 func appendIntField(dst []byte, tag byte, v int64) []byte {
 	if v == 0 {

@@ -17,20 +17,20 @@ const (
 	sharedCacheBytes = 1 << 20
 	rowChunkBytes    = 64 << 10
 	// The cache shrinks while the process uses more than 1/memoryPressureDivisor of the Go memory limit.
-	shortShare = 2
+	memoryPressureDivisor = 2
 	// The cache holds at most twice as many rows as the store has keys, plus extraRows. Most rows beyond that
 	// have been overwritten.
 	extraRows = 1 << 10
 	// maxEvictedChunks limits the chunks evicted for one new chunk, because eviction blocks readers.
-	droppedChunks = 8
+	maxEvictedChunks = 8
 )
 
 // rowCache is a FIFO cache of rows read from an on-disk engine. It needs no invalidation: the row of a
 // revision never changes, and a row that a sweep has removed is never requested, because its revision is no
 // longer in the index. It is safe for concurrent use.
 type rowCache struct {
-	mu     sync.RWMutex
-	places rowTables
+	mu        sync.RWMutex
+	locations shardedRowTable
 	// chunks holds the rows, oldest chunk first. Chunks are numbered consecutively, and first is the number
 	// of chunks[0].
 	chunks []rowChunk
@@ -46,7 +46,7 @@ type rowID struct {
 	sub  uint32
 }
 
-type rowPlace struct{ chunk, from, to uint32 }
+type rowLocation struct{ chunk, from, to uint32 }
 
 type rowChunk struct {
 	data []byte
@@ -63,7 +63,7 @@ func newRowCache(keys func() int) *rowCache {
 	return &rowCache{keys: keys, maxBytes: rowCacheBytes}
 }
 
-func idOf(at keyindex.Revision) rowID { return rowID{at.Main, at.Sub} }
+func toRowID(at keyindex.Revision) rowID { return rowID{at.Main, at.Sub} }
 
 // get returns a cached row, or nil. The row pins its whole chunk, so the caller must copy it to retain it.
 func (c *rowCache) get(id rowID) []byte {
@@ -74,7 +74,7 @@ func (c *rowCache) get(id rowID) []byte {
 
 // find is like get, but the caller must hold mu.
 func (c *rowCache) find(id rowID) []byte {
-	p, ok := c.places.get(id)
+	p, ok := c.locations.get(id)
 	if !ok {
 		return nil
 	}
@@ -86,7 +86,7 @@ func (c *rowCache) fill(part []pendingPair) error {
 	size := 0
 	c.mu.RLock()
 	for i := range part {
-		part[i].row = c.find(idOf(part[i].at))
+		part[i].row = c.find(toRowID(part[i].at))
 		size += len(part[i].row)
 	}
 	c.mu.RUnlock()
@@ -97,7 +97,7 @@ func (c *rowCache) fill(part []pendingPair) error {
 	for i := range part {
 		if row := part[i].row; row != nil {
 			all = append(all, row...)
-			if err := part[i].take(last(all, len(row))); err != nil {
+			if err := part[i].setRow(tail(all, len(row))); err != nil {
 				return err
 			}
 		}
@@ -113,17 +113,17 @@ func (c *rowCache) add(rows []cachedRow) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, r := range rows {
-		if _, known := c.places.get(r.id); known || len(r.row) > rowChunkBytes/4 {
+		if _, known := c.locations.get(r.id); known || len(r.row) > rowChunkBytes/4 {
 			continue
 		}
 		if n := len(c.chunks); n == 0 || cap(c.chunks[n-1].data)-len(c.chunks[n-1].data) < len(r.row) {
-			c.makeRoom()
+			c.evict()
 			c.chunks = append(c.chunks, rowChunk{data: make([]byte, 0, c.nextChunkBytes(len(r.row)))})
 		}
 		last := &c.chunks[len(c.chunks)-1]
 		from := len(last.data)
 		last.data, last.rows = append(last.data, r.row...), append(last.rows, r.id)
-		c.places.put(r.id, rowPlace{c.first + uint32(len(c.chunks)) - 1, uint32(from), uint32(len(last.data))})
+		c.locations.put(r.id, rowLocation{c.first + uint32(len(c.chunks)) - 1, uint32(from), uint32(len(last.data))})
 	}
 }
 
@@ -138,15 +138,15 @@ func (c *rowCache) nextChunkBytes(row int) int {
 }
 
 // evict drops the oldest chunks before a new one is added.
-func (c *rowCache) makeRoom() {
-	most := c.maxBytes/rowChunkBytes - 1
-	if memoryIsShort() {
-		most = len(c.chunks) / 2
+func (c *rowCache) evict() {
+	maxChunks := c.maxBytes/rowChunkBytes - 1
+	if underMemoryPressure() {
+		maxChunks = len(c.chunks) / 2
 	}
-	rows := 2*c.keys() + extraRows
-	for n := 0; n < droppedChunks && len(c.chunks) > 0 && (len(c.chunks) > most || c.places.taken > rows); n++ {
+	maxRows := 2*c.keys() + extraRows
+	for n := 0; n < maxEvictedChunks && len(c.chunks) > 0 && (len(c.chunks) > maxChunks || c.locations.count > maxRows); n++ {
 		for _, id := range c.chunks[0].rows {
-			c.places.remove(id)
+			c.locations.remove(id)
 		}
 		c.chunks[0] = rowChunk{}
 		c.chunks = c.chunks[1:]
@@ -156,12 +156,12 @@ func (c *rowCache) makeRoom() {
 
 // underMemoryPressure reports whether the process uses more than 1/memoryPressureDivisor of the Go memory
 // limit.
-func memoryIsShort() bool {
+func underMemoryPressure() bool {
 	limit := debug.SetMemoryLimit(-1)
 	if limit == math.MaxInt64 {
 		return false
 	}
-	now := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
-	metrics.Read(now)
-	return now[0].Value.Uint64()-now[1].Value.Uint64() > uint64(limit/shortShare)
+	samples := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	metrics.Read(samples)
+	return samples[0].Value.Uint64()-samples[1].Value.Uint64() > uint64(limit/memoryPressureDivisor)
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // slow is an engine that claims not to be in memory, so that the store caches its rows. It
-// counts the rows that are read. GetMany ends after engine.ManyBytes, as if it copied the rows.
+// counts the rows that are read. GetMany ends after engine.MaxGetManyBytes, as if it copied the rows.
 type slow struct {
 	engine.Engine
 	asked atomic.Int64
@@ -30,7 +30,7 @@ func (e *slow) GetMany(s engine.Space, keys, values [][]byte, mem *engine.Scratc
 	n, err := e.Engine.GetMany(s, keys, values, mem)
 	size := 0
 	for i := range values[:n] {
-		if size += len(values[i]); size >= engine.ManyBytes {
+		if size += len(values[i]); size >= engine.MaxGetManyBytes {
 			n = i + 1
 			clear(values[n:])
 			break
@@ -126,7 +126,7 @@ func TestRowCacheIsBounded(t *testing.T) {
 
 	keys = 10
 	fill(1<<20, 2000)
-	if n := c.places.taken; n > 2*keys+extraRows+rowChunkBytes/size {
+	if n := c.locations.count; n > 2*keys+extraRows+rowChunkBytes/size {
 		t.Errorf("%d rows are kept of %d keys", n, keys)
 	}
 

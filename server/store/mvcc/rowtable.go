@@ -8,25 +8,25 @@ type rowTable struct {
 	// len(slots) is a power of two, and the load factor is at most 3/4. A row is stored in its home slot or
 	// in the first free slot after it.
 	slots []rowSlot
-	taken int
+	count int
 	shift int
 	// growthStagger lowers the maximum load factor by this many 256ths, so that sibling tables grow at
 	// different times.
-	early int
+	growthStagger int
 	// shardBits is the number of top hash bits that select the table. home skips them.
-	usedBits int
+	shardBits int
 }
 
 // rowSlot contains no pointers, so the garbage collector does not scan it.
 type rowSlot struct {
-	id    rowID
-	place rowPlace
+	id       rowID
+	location rowLocation
 }
 
 const minRowSlots = 16
 
 // isFree reports whether the slot is unused. It relies on rows never being empty.
-func (s *rowSlot) isFree() bool { return s.place.to == 0 }
+func (s *rowSlot) isFree() bool { return s.location.to == 0 }
 
 // hash spreads successive revisions evenly over its highest bits (Knuth, The Art of Computer
 // Programming, volume 3, 6.4).
@@ -36,7 +36,7 @@ func (id rowID) hash() uint64 {
 }
 
 // home returns the slot at which probing for a row starts.
-func (t *rowTable) home(id rowID) int { return int(id.hash() << t.usedBits >> t.shift) }
+func (t *rowTable) home(id rowID) int { return int(id.hash() << t.shardBits >> t.shift) }
 
 // find returns the slot that holds a row, or the free slot where it would be inserted.
 func (t *rowTable) find(id rowID) *rowSlot {
@@ -47,21 +47,21 @@ func (t *rowTable) find(id rowID) *rowSlot {
 	}
 }
 
-func (t *rowTable) get(id rowID) (p rowPlace, ok bool) {
-	if t.taken == 0 {
+func (t *rowTable) get(id rowID) (p rowLocation, ok bool) {
+	if t.count == 0 {
 		return p, false
 	}
 	s := t.find(id)
-	return s.place, !s.isFree()
+	return s.location, !s.isFree()
 }
 
 // put adds a row, which must not be present.
-func (t *rowTable) put(id rowID, p rowPlace) {
-	if t.taken*256 >= len(t.slots)*(192-t.early) {
+func (t *rowTable) put(id rowID, p rowLocation) {
+	if t.count*256 >= len(t.slots)*(192-t.growthStagger) {
 		t.grow()
 	}
 	*t.find(id) = rowSlot{id, p}
-	t.taken++
+	t.count++
 }
 
 func (t *rowTable) grow() {
@@ -80,7 +80,7 @@ func (t *rowTable) remove(id rowID) {
 	if _, ok := t.get(id); !ok {
 		return
 	}
-	if t.taken--; t.taken == 0 {
+	if t.count--; t.count == 0 {
 		t.slots, t.shift = nil, 0
 		return
 	}
@@ -104,60 +104,60 @@ func (t *rowTable) remove(id rowID) {
 
 const (
 	// maxUnshardedRows is the number of rows beyond which one table is split into tableShards tables.
-	oneTable   = 4 << 10
-	manyTables = 1 << tableBits
-	tableBits  = 6
+	maxUnshardedRows = 4 << 10
+	tableShards      = 1 << tableBits
+	tableBits        = 6
 )
 
 // shardedRowTable is the hash table of a row cache. Growing a table blocks all readers, so a large cache uses
 // many small tables that grow at different times. The zero value is empty.
-type rowTables struct {
+type shardedRowTable struct {
 	tables []rowTable
-	taken  int
+	count  int
 }
 
 // shard returns the table for a row. There must be either one table or tableShards tables.
-func (t *rowTables) of(id rowID) *rowTable {
+func (t *shardedRowTable) shard(id rowID) *rowTable {
 	return &t.tables[id.hash()>>(64-tableBits)&uint64(len(t.tables)-1)]
 }
 
-func (t *rowTables) get(id rowID) (p rowPlace, ok bool) {
-	if t.taken == 0 {
+func (t *shardedRowTable) get(id rowID) (p rowLocation, ok bool) {
+	if t.count == 0 {
 		return p, false
 	}
-	return t.of(id).get(id)
+	return t.shard(id).get(id)
 }
 
 // put adds a row, which must not be present.
-func (t *rowTables) put(id rowID, p rowPlace) {
+func (t *shardedRowTable) put(id rowID, p rowLocation) {
 	switch {
 	case t.tables == nil:
 		t.tables = make([]rowTable, 1)
-	case t.taken == oneTable && len(t.tables) == 1:
-		t.spread()
+	case t.count == maxUnshardedRows && len(t.tables) == 1:
+		t.split()
 	}
-	t.of(id).put(id, p)
-	t.taken++
+	t.shard(id).put(id, p)
+	t.count++
 }
 
 // split distributes the rows of the single table over tableShards tables.
-func (t *rowTables) spread() {
+func (t *shardedRowTable) split() {
 	old := t.tables[0].slots
-	t.tables = make([]rowTable, manyTables)
+	t.tables = make([]rowTable, tableShards)
 	for i := range t.tables {
-		t.tables[i] = rowTable{early: i, usedBits: tableBits}
+		t.tables[i] = rowTable{growthStagger: i, shardBits: tableBits}
 	}
 	for _, s := range old {
 		if !s.isFree() {
-			t.of(s.id).put(s.id, s.place)
+			t.shard(s.id).put(s.id, s.location)
 		}
 	}
 }
 
 // remove removes a row, which must be present.
-func (t *rowTables) remove(id rowID) {
-	t.of(id).remove(id)
-	if t.taken--; t.taken == 0 {
+func (t *shardedRowTable) remove(id rowID) {
+	t.shard(id).remove(id)
+	if t.count--; t.count == 0 {
 		t.tables = nil
 	}
 }

@@ -8,7 +8,7 @@ import (
 func TestRowTableAsAMap(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	var table rowTable
-	want := map[rowID]rowPlace{}
+	want := map[rowID]rowLocation{}
 	for i := range 200_000 {
 		most := int64(300)
 		if i%40_000 > 30_000 { // it becomes nearly empty in between
@@ -24,7 +24,7 @@ func TestRowTableAsAMap(t *testing.T) {
 			table.remove(id)
 			delete(want, id)
 		case rng.IntN(3) > 0:
-			p := rowPlace{uint32(i), uint32(i), uint32(i) + 1}
+			p := rowLocation{uint32(i), uint32(i), uint32(i) + 1}
 			table.put(id, p)
 			want[id] = p
 		}
@@ -35,8 +35,8 @@ func TestRowTableAsAMap(t *testing.T) {
 				break
 			}
 		}
-		if table.taken != len(want) {
-			t.Fatalf("step %d: %d rows, want %d", i, table.taken, len(want))
+		if table.count != len(want) {
+			t.Fatalf("step %d: %d rows, want %d", i, table.count, len(want))
 		}
 	}
 	for id := range want {
@@ -48,13 +48,13 @@ func TestRowTableAsAMap(t *testing.T) {
 }
 
 // A cache with many rows has many tables, which do not grow at the same time.
-func TestRowTablesGrowOneAfterTheOther(t *testing.T) {
-	var all rowTables
+func TestRowTableShardsGrowAtDifferentTimes(t *testing.T) {
+	var all shardedRowTable
 	const rows = 300_000
 	most := 0
-	var before [manyTables]int // slots of each table after the previous put
+	var before [tableShards]int // slots of each table after the previous put
 	for i := range rows {
-		all.put(rowID{main: int64(i)}, rowPlace{0, uint32(i), uint32(i) + 1})
+		all.put(rowID{main: int64(i)}, rowLocation{0, uint32(i), uint32(i) + 1})
 		grown := 0
 		for n := range all.tables {
 			slots := len(all.tables[n].slots)
@@ -63,11 +63,11 @@ func TestRowTablesGrowOneAfterTheOther(t *testing.T) {
 			}
 			before[n] = slots
 		}
-		if i >= 2*oneTable {
+		if i >= 2*maxUnshardedRows {
 			most = max(most, grown)
 		}
 	}
-	if most > rows/manyTables*2 {
+	if most > rows/tableShards*2 {
 		t.Errorf("a single put moved up to %d slots", most)
 	}
 	for i := range rows {
@@ -77,17 +77,17 @@ func TestRowTablesGrowOneAfterTheOther(t *testing.T) {
 		}
 		all.remove(id)
 	}
-	if all.tables != nil || all.taken != 0 {
-		t.Errorf("%d rows are left", all.taken)
+	if all.tables != nil || all.count != 0 {
+		t.Errorf("%d rows are left", all.count)
 	}
 }
 
 // Successive revisions hardly ever compete for a slot, in one table and in many.
-func TestRowsLieAtHome(t *testing.T) {
+func TestRowTableHasFewCollisions(t *testing.T) {
 	for _, rows := range []int64{3000, 10_000, 100_000} {
-		var all rowTables
+		var all shardedRowTable
 		for main := range rows {
-			all.put(rowID{main: main}, rowPlace{to: 1})
+			all.put(rowID{main: main}, rowLocation{to: 1})
 		}
 		steps := 0
 		for _, table := range all.tables {

@@ -20,7 +20,7 @@ const (
 	sizeVersion = 1
 	// sizeRecordIntervalBytes is how much is written between two size records, and thus the most that has to
 	// be rescanned at startup.
-	noteBytes = 1 << 20
+	sizeRecordIntervalBytes = 1 << 20
 )
 
 var sizeName = []byte("mvcc/size/")
@@ -29,13 +29,13 @@ var sizeName = []byte("mvcc/size/")
 // store in a memory engine, because that engine knows its own size.
 func (s *Store) RowBytes() int64 { return s.rowBytes.Load() }
 
-func (s *Store) countsRows() bool { return s.shared || !s.engine.InMemory() }
+func (s *Store) tracksRowBytes() bool { return s.shared || !s.engine.InMemory() }
 
 // sizeRecord is the size of the rows up to revision rev, at a time when the last finished compaction was
 // finished.
-type rowSize struct{ rev, finished, bytes int64 }
+type sizeRecord struct{ rev, finished, bytes int64 }
 
-func (n rowSize) stage(b *engine.Batch, prefix engine.Prefix) {
+func (n sizeRecord) stage(b *engine.Batch, prefix engine.Prefix) {
 	v := append(make([]byte, 0, 1+3*8), sizeVersion)
 	for _, field := range []int64{n.rev, n.finished, n.bytes} {
 		v = binary.BigEndian.AppendUint64(v, uint64(field))
@@ -46,18 +46,18 @@ func (n rowSize) stage(b *engine.Batch, prefix engine.Prefix) {
 // maybeStageSize stages a size record if there has been none since startup or since the last compaction, or
 // if sizeRecordIntervalBytes were written since the last one. Shared stores and memory engines need no
 // record.
-func (s *Store) noteSize(b *engine.Batch, n rowSize) {
-	if s.shared || s.engine.InMemory() || s.noted.rev > 0 && n.finished == s.noted.finished && n.bytes-s.noted.bytes < noteBytes {
+func (s *Store) maybeStageSize(b *engine.Batch, n sizeRecord) {
+	if s.shared || s.engine.InMemory() || s.lastSizeRecord.rev > 0 && n.finished == s.lastSizeRecord.finished && n.bytes-s.lastSizeRecord.bytes < sizeRecordIntervalBytes {
 		return
 	}
-	s.noted = n
+	s.lastSizeRecord = n
 	n.stage(b, s.prefix)
 }
 
 // loadRowBytes computes rowBytes after opening from a checkpoint, by scanning the rows written since the last
 // size record. It scans all rows if the record predates the last compaction, which happens because older
 // versions write no records.
-func (s *Store) countRows() error {
+func (s *Store) loadRowBytes() error {
 	if s.engine.InMemory() {
 		return nil
 	}
@@ -65,11 +65,11 @@ func (s *Store) countRows() error {
 	if err != nil {
 		return fmt.Errorf("read the size record: %w", err)
 	}
-	n := decodeRowSize(v)
+	n := decodeSizeRecord(v)
 	if n.finished != s.finished.Load() || n.rev > s.Rev() {
-		n = rowSize{}
+		n = sizeRecord{}
 	}
-	from, to := appendMain(nil, s.prefix, n.rev+1), engine.PrefixEnd(s.prefix.Key())
+	from, to := appendRevisionPrefix(nil, s.prefix, n.rev+1), engine.PrefixEnd(s.prefix.Key())
 	err = s.engine.Scan(engine.Revisions, from, to, func(key, row []byte) (bool, error) {
 		n.bytes += rowLen(key, row)
 		return true, nil
@@ -80,7 +80,7 @@ func (s *Store) countRows() error {
 
 // decodeSizeRecord decodes a size record. It returns the zero value if the record is missing or has an
 // unknown version.
-func decodeRowSize(v []byte) (n rowSize) {
+func decodeSizeRecord(v []byte) (n sizeRecord) {
 	if len(v) != 1+3*8 || v[0] != sizeVersion {
 		return n
 	}

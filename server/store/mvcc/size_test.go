@@ -39,14 +39,14 @@ func TestRowBytes(t *testing.T) {
 }
 
 // Opening from a checkpoint scans only the rows written since the last size record.
-func TestRowBytesBesideAnImage(t *testing.T) {
+func TestRowBytesFromCheckpoint(t *testing.T) {
 	s := busyStore(t, 3, 300)
 	compact(t, s, s.Rev()-5)
 	sweepAll(t, s, 10)
 	put(t, s, "after", "the note")
 	open := func(when string) {
 		t.Helper()
-		read, _, err := OpenImage(s.engine, 1, bytes.NewReader(imageOf(t, s)), imageAt)
+		read, _, err := OpenCheckpoint(s.engine, 1, bytes.NewReader(imageOf(t, s)), imageAt)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -54,7 +54,7 @@ func TestRowBytesBesideAnImage(t *testing.T) {
 	}
 	open("with a note")
 	b := engine.NewBatch()
-	rowSize{rev: s.Rev(), finished: s.finished.Load() - 1, bytes: 1}.stage(b, 1)
+	sizeRecord{rev: s.Rev(), finished: s.finished.Load() - 1, bytes: 1}.stage(b, 1)
 	if err := s.engine.Apply(b); err != nil {
 		t.Fatal(err)
 	}

@@ -33,14 +33,14 @@ type Store struct {
 	finished atomic.Int64
 
 	// oldestRetained is the value of OldestRetainedRev. The apply goroutine writes it under mu.
-	sweptTo atomic.Int64
+	oldestRetained atomic.Int64
 
 	// pendingDeletes counts the large deletes with unwritten tombstones. The apply goroutine writes it under
 	// mu.
-	deleting atomic.Int32
+	pendingDeletes atomic.Int32
 
 	// rowsWritten counts the rows written since the store was opened.
-	changed atomic.Int64
+	rowsWritten atomic.Int64
 
 	// maxKeys is MaxKeys, or less in tests.
 	maxKeys int
@@ -70,11 +70,11 @@ type Store struct {
 	onDetach func(lease int64, key []byte)
 	// sweep is the compaction in progress, or nil. compactedAtOpen is the compact revision when the store was
 	// opened; some rows of that compaction may already have been removed.
-	sweep   *sweep
-	swept   Swept
-	resumed int64
+	sweep           *sweep
+	sweepStats      SweepStats
+	compactedAtOpen int64
 	// lastSizeRecord is the size record most recently written to the engine.
-	noted rowSize
+	lastSizeRecord sizeRecord
 }
 
 // Open rebuilds the index from the rows under prefix. An unfinished compaction takes effect immediately, and
@@ -84,12 +84,12 @@ func Open(e engine.Engine, prefix engine.Prefix) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newStore(e, prefix, c, keyindex.New(), new(Memory)).open(c)
+	return newStore(e, prefix, c, keyindex.New(), new(WriterMemory)).open(c)
 }
 
 // OpenShared is like Open for one of many stores in an engine. Such a store tracks its size with either
 // engine, and has a small row cache.
-func OpenShared(e engine.Engine, prefix engine.Prefix, m *Memory) (*Store, error) {
+func OpenShared(e engine.Engine, prefix engine.Prefix, m *WriterMemory) (*Store, error) {
 	c, err := ReadCompaction(e, prefix)
 	if err != nil {
 		return nil, err
@@ -97,7 +97,7 @@ func OpenShared(e engine.Engine, prefix engine.Prefix, m *Memory) (*Store, error
 	return newShared(e, prefix, c, m).open(c)
 }
 
-func newShared(e engine.Engine, prefix engine.Prefix, c Compaction, m *Memory) *Store {
+func newShared(e engine.Engine, prefix engine.Prefix, c Compaction, m *WriterMemory) *Store {
 	s := newStore(e, prefix, c, keyindex.New(), m)
 	s.shared = true
 	if s.cache != nil {
@@ -107,35 +107,35 @@ func newShared(e engine.Engine, prefix engine.Prefix, c Compaction, m *Memory) *
 }
 
 // EmptyCopy returns a store at the same revision as s, but without keys.
-func (s *Store) Emptied() *Store {
-	e := newShared(s.engine, s.prefix, Compaction{Scheduled: s.CompactRev(), Finished: s.finished.Load()}, new(Memory))
+func (s *Store) EmptyCopy() *Store {
+	e := newShared(s.engine, s.prefix, Compaction{Scheduled: s.CompactRev(), Finished: s.finished.Load()}, new(WriterMemory))
 	e.published.Store(s.Rev())
 	return e
 }
 
 func (s *Store) open(c Compaction) (*Store, error) {
-	last, err := s.restore(maxSortedBytes)
+	last, err := s.rebuildIndex(maxSortedBytes)
 	if err != nil {
 		return nil, fmt.Errorf("rebuild the key index for prefix %d: %w", s.prefix, err)
 	}
-	notes, err := readDeletions(s.engine, s.prefix)
+	intents, err := readDeleteIntents(s.engine, s.prefix)
 	if err != nil {
 		return nil, err
 	}
-	for _, d := range notes { // the delete's revision may not have any row yet
+	for _, d := range intents { // the delete's revision may not have any row yet
 		last.Main = max(last.Main, d.First.Main)
 	}
-	s.begin(c.newest(last.Main))
-	if err := s.finishDeletions(notes); err != nil {
+	s.publishLoaded(c.currentRev(last.Main))
+	if err := s.finishLargeDeletes(intents); err != nil {
 		return nil, fmt.Errorf("finish pending large deletes for prefix %d: %w", s.prefix, err)
 	}
 	return s, nil
 }
 
 // publishLoaded makes the rebuilt index visible at revision rev.
-func (s *Store) begin(rev int64) {
+func (s *Store) publishLoaded(rev int64) {
 	s.index.Publish()
-	s.noteFull()
+	s.updateFull()
 	s.published.Store(rev)
 }
 
@@ -145,7 +145,7 @@ const maxSortedBytes = 48 << 20
 
 // rebuildIndex builds the index from the stored rows. It sorts as many rows as fit into about sortedBytes of
 // memory, which is fastest, and inserts the rest one by one.
-func (s *Store) restore(sortedBytes int) (last keyindex.Revision, err error) {
+func (s *Store) rebuildIndex(sortedBytes int) (last keyindex.Revision, err error) {
 	var kv mvccpb.KeyValue
 	var sizeBytes int64
 	prefix := s.prefix.Key()
@@ -166,20 +166,20 @@ func (s *Store) restore(sortedBytes int) (last keyindex.Revision, err error) {
 		}
 		sorter.Add(kv.Key, at, kv.CreateRevision, kv.Version, kv.Lease)
 		if sorter.SizeBytes() >= sortedBytes {
-			err = s.takeSorted(sorter)
+			err = s.setIndexFromSorted(sorter)
 			sorter = nil
 		}
 		return err == nil, err
 	})
 	if err == nil && sorter != nil {
-		err = s.takeSorted(sorter)
+		err = s.setIndexFromSorted(sorter)
 	}
 	s.rowBytes.Store(sizeBytes)
 	return last, err
 }
 
 // setIndexFromSorted builds the index of an empty store from sorted rows.
-func (s *Store) takeSorted(rows *keyindex.Sorter) (err error) {
+func (s *Store) setIndexFromSorted(rows *keyindex.Sorter) (err error) {
 	rows.End()
 	if s.index, err = rows.Index(); err != nil { // for example, two rows of a key have the same revision
 		return fmt.Errorf("%w: %w", engine.ErrCorrupt, err)
@@ -203,12 +203,12 @@ func readRow(key, row []byte, kv *mvccpb.KeyValue) (keyindex.Revision, error) {
 	return at, nil
 }
 
-func newStore(e engine.Engine, prefix engine.Prefix, c Compaction, x *keyindex.Index, m *Memory) *Store {
-	s := &Store{engine: e, prefix: prefix, index: x, resumed: c.Scheduled, maxKeys: MaxKeys}
+func newStore(e engine.Engine, prefix engine.Prefix, c Compaction, x *keyindex.Index, m *WriterMemory) *Store {
+	s := &Store{engine: e, prefix: prefix, index: x, compactedAtOpen: c.Scheduled, maxKeys: MaxKeys}
 	s.finished.Store(c.Finished)
 	s.writer.init(s, m)
 	s.compacted.Store(c.Scheduled)
-	s.sweptTo.Store(c.Scheduled)
+	s.oldestRetained.Store(c.Scheduled)
 	if !e.InMemory() {
 		s.cache = newRowCache(s.Keys)
 	}
@@ -230,7 +230,7 @@ const MaxKeys = keyindex.MaxKeys / 8 * 7
 func (s *Store) Full() bool { return s.full.Load() }
 
 // updateFull must be called after the number of keys has changed.
-func (s *Store) noteFull() {
+func (s *Store) updateFull() {
 	if full := s.index.Len() >= s.maxKeys; full != s.full.Load() {
 		s.full.Store(full)
 	}
@@ -240,7 +240,7 @@ func (s *Store) noteFull() {
 func (s *Store) Rev() int64 { return s.published.Load() }
 
 // RowsWritten returns the number of rows written since the store was opened.
-func (s *Store) Changed() int64 { return s.changed.Load() }
+func (s *Store) RowsWritten() int64 { return s.rowsWritten.Load() }
 
 // CompactRev returns the revision of the latest compaction, which is the oldest readable revision, or -1 if
 // there was none.

@@ -10,19 +10,19 @@ import (
 // read.
 func TestUncountedRangeEndsAtItsLimit(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
-	const keys = 3 * rangeChunk
+	const keys = 3 * maxKeysPerLock
 	for i := range keys {
 		put(t, s, fmt.Sprintf("k%04d", i), "v")
 	}
 	old := s.Rev()
 	put(t, s, "l", "v")
 	for _, rev := range []int64{old, s.Rev()} {
-		o := RangeOptions{Rev: rev, Limit: rangeChunk + 5}
+		o := RangeOptions{Rev: rev, Limit: maxKeysPerLock + 5}
 		counted, err := s.Range([]byte("k"), []byte("l"), o)
 		if err != nil || counted.Count != keys {
 			t.Fatalf("revision %d: count %d, %v", rev, counted.Count, err)
 		}
-		o.Uncounted = true
+		o.SkipCount = true
 		got, err := s.Range([]byte("k"), []byte("l"), o)
 		if err != nil {
 			t.Fatal(err)
@@ -34,15 +34,15 @@ func TestUncountedRangeEndsAtItsLimit(t *testing.T) {
 			t.Errorf("revision %d: got other pairs than a counted read", rev)
 		}
 	}
-	if r, err := s.Range([]byte("k"), []byte("l"), RangeOptions{Rev: old, CountOnly: true, Uncounted: true}); err != nil || r.Count != keys {
+	if r, err := s.Range([]byte("k"), []byte("l"), RangeOptions{Rev: old, CountOnly: true, SkipCount: true}); err != nil || r.Count != keys {
 		t.Errorf("a read of the count alone gives %d, %v", r.Count, err)
 	}
 }
 
 // Every kind of read calls Reserve repeatedly, and aborts with its error.
-func TestRangeEndsWhenNobodyWaits(t *testing.T) {
+func TestReserveErrorAbortsRange(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
-	const keys = 10 * rangeChunk
+	const keys = 10 * maxKeysPerLock
 	for i := range keys {
 		put(t, s, fmt.Sprintf("k%04d", i), "v")
 	}
@@ -53,7 +53,7 @@ func TestRangeEndsWhenNobodyWaits(t *testing.T) {
 		"values": {}, "keys": {KeysOnly: true}, "an old count": {Rev: old, CountOnly: true}, "beyond the limit": {Rev: old, Limit: 1}, "encoded": {EncodeTag: 0x12},
 	} {
 		asked := 0
-		o.Grow = func(int) error {
+		o.Reserve = func(int) error {
 			if asked++; asked == 3 {
 				return gone
 			}

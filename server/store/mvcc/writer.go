@@ -44,18 +44,18 @@ type Writer struct {
 	// skipPrevValues is set.
 	prevs          []prevRef
 	skipPrevValues bool
-	mem            *Memory
+	mem            *WriterMemory
 	// deleted counts the tombstones staged for range deletes and lease revocations. maxDeleted is their
 	// limit, or 0 for none. largeDeletes holds the current command's deletes that exceeded it.
 	deleted, maxDeleted int
-	deletions           []Deletion
+	largeDeletes        []LargeDelete
 	// fetch collects the previous values that Finish loads.
 	fetch fetch
 }
 
 // WriterMemory holds the reusable buffers of a Writer. Stores that are written by the same goroutine can
 // share one, so that none of them retains memory between batches.
-type Memory struct {
+type WriterMemory struct {
 	slots  allocator[eventSlot]
 	pairs  allocator[mvccpb.KeyValue]
 	copies copier
@@ -85,10 +85,10 @@ type prevRef struct {
 	at    keyindex.Revision
 }
 
-func (w *Writer) init(s *Store, m *Memory) { w.s, w.mem, w.fetch = s, m, m.fetch() }
+func (w *Writer) init(s *Store, m *WriterMemory) { w.s, w.mem, w.fetch = s, m, m.newPrevFetch() }
 
 // newPrevFetch returns a fetch for loading previous values.
-func (m *Memory) fetch() fetch { return fetch{overwritten: true, copies: &m.copies} }
+func (m *WriterMemory) newPrevFetch() fetch { return fetch{skipCache: true, copies: &m.copies} }
 
 // Writer starts a batch. The previous batch must have been published.
 func (s *Store) Writer(b *engine.Batch) *Writer {
@@ -110,7 +110,7 @@ func (w *Writer) SkipPrevValues() { w.skipPrevValues = true }
 
 // Begin starts a command.
 func (w *Writer) Begin() {
-	w.sub, w.deletions = 0, nil
+	w.sub, w.largeDeletes = 0, nil
 	w.events = w.mem.events[:0:cap(w.mem.events)]
 	w.prevs = w.prevs[:0]
 }
@@ -119,16 +119,16 @@ func (w *Writer) Begin() {
 func (w *Writer) Rev() int64 { return w.rev }
 
 // MaxPrefetchKeys is the maximum number of keys for one Prefetch call.
-const WarmKeys = keyindex.WarmKeys
+const MaxPrefetchKeys = keyindex.MaxPrefetchKeys
 
 // Prefetch loads the index entries of keys into the CPU cache, to speed up the next puts.
-func (w *Writer) Warm(keys [][]byte) { w.s.index.Warm(keys) }
+func (w *Writer) Prefetch(keys [][]byte) { w.s.index.Prefetch(keys) }
 
 // Put sets a key and returns its previous lease, or 0. It retains neither key nor value.
 func (w *Writer) Put(key, value []byte, lease int64) (prevLease int64) {
-	at := w.takeRevisions(1, false)
+	at := w.allocRevisions(1, false)
 	w.s.mu.Lock()
-	tombstone, wasPending := w.s.index.AddTombstoneOf(key)
+	tombstone, wasPending := w.s.index.AddTombstoneIfPending(key)
 	c := w.s.index.Put(key, at, lease)
 	w.s.mu.Unlock()
 	if wasPending {
@@ -144,7 +144,7 @@ func (w *Writer) Put(key, value []byte, lease int64) (prevLease int64) {
 }
 
 // allocRevisions allocates sub revisions for the current command's next n changes, and returns the first.
-func (w *Writer) takeRevisions(n int, tombstone bool) keyindex.Revision {
+func (w *Writer) allocRevisions(n int, tombstone bool) keyindex.Revision {
 	if n > int(keyindex.MaxSub-w.sub) {
 		panic("mvcc: more than 2^31 changes in one command")
 	}
@@ -156,7 +156,7 @@ func (w *Writer) takeRevisions(n int, tombstone bool) keyindex.Revision {
 // stage adds the slot's key-value pair to the batch as the row of a revision. The pair's key and value alias
 // the row afterwards.
 func (w *Writer) stage(at keyindex.Revision, slot *eventSlot) {
-	row := w.mem.copies.row(&slot.kv)
+	row := w.mem.copies.encodeRow(&slot.kv)
 	w.mem.key = appendRowKey(w.mem.key[:0], w.s.prefix, at)
 	w.b.PutShared(engine.Revisions, w.mem.key, row)
 	w.addedBytes += rowLen(w.mem.key, row)
@@ -187,18 +187,18 @@ func (w *Writer) DeleteRange(key, end []byte) int64 {
 	to := UpperBound(end)
 	keys := int(x.Count(key, to))
 	ids := x.AppendLive(make([]keyindex.ID, 0, keys), key, to)
-	if w.isTooMany(keys) {
-		w.beginDeletion(Deletion{From: bytes.Clone(key), To: bytes.Clone(to)}, ids)
+	if w.shouldDeferDelete(keys) {
+		w.beginLargeDelete(LargeDelete{From: bytes.Clone(key), To: bytes.Clone(to)}, ids)
 		return int64(keys)
 	}
-	w.deleteAtOnce(ids)
+	w.deleteImmediately(ids)
 	return int64(keys)
 }
 
 // deleteImmediately deletes keys and stages their tombstones, which count toward the batch's limit.
-func (w *Writer) deleteAtOnce(ids []keyindex.ID) {
+func (w *Writer) deleteImmediately(ids []keyindex.ID) {
 	w.deleted += len(ids)
-	for part := range slices.Chunk(ids, rangeChunk) {
+	for part := range slices.Chunk(ids, maxKeysPerLock) {
 		w.deleteKeys(part)
 	}
 }
@@ -207,7 +207,7 @@ func (w *Writer) deleteAtOnce(ids []keyindex.ID) {
 // have to wait for readers.
 func (w *Writer) deleteKeys(ids []keyindex.ID) {
 	changes := w.mem.changes[:0]
-	at := w.takeRevisions(len(ids), true)
+	at := w.allocRevisions(len(ids), true)
 	w.s.mu.Lock()
 	for i, id := range ids {
 		changes = append(changes, w.s.index.Delete(id, keyindex.Revision{Main: at.Main, Sub: at.Sub + uint32(i), Tombstone: true}))
@@ -260,7 +260,7 @@ func (w *Writer) EachKey(key, end []byte, fn func(*mvccpb.KeyValue) bool) (found
 }
 
 // stagedKV returns the key-value pair staged at a revision.
-func (w *Writer) row(at keyindex.Revision) *mvccpb.KeyValue {
+func (w *Writer) stagedKV(at keyindex.Revision) *mvccpb.KeyValue {
 	i := sort.Search(len(w.rows), func(i int) bool {
 		r := &w.rows[i].at
 		return r.Main > at.Main || r.Main == at.Main && r.Sub >= at.Sub
@@ -275,17 +275,17 @@ const maxPrevs = 1024
 // End finishes a command and returns the resulting revision and the command's events, in order. The caller
 // may retain the events but must not modify them. hasPrevs reports whether Finish will fill in their PrevKv.
 // Keys of LargeDeletes have no events.
-func (w *Writer) End() (rev int64, evs []*mvccpb.Event, prevs bool) {
+func (w *Writer) End() (rev int64, evs []*mvccpb.Event, hasPrevs bool) {
 	if w.sub == 0 {
 		return w.rev, nil, false
 	}
-	prevs = !w.skipPrevValues && len(w.prevs) <= maxPrevs
-	if !prevs {
+	hasPrevs = !w.skipPrevValues && len(w.prevs) <= maxPrevs
+	if !hasPrevs {
 		w.prevs = w.prevs[:0]
 	}
 	for _, p := range w.prevs {
 		if p.at.Main > w.base {
-			p.event.PrevKv = w.row(p.at)
+			p.event.PrevKv = w.stagedKV(p.at)
 			continue
 		}
 		p.event.PrevKv = w.mem.pairs.next()
@@ -295,37 +295,37 @@ func (w *Writer) End() (rev int64, evs []*mvccpb.Event, prevs bool) {
 	w.sub = 0
 	evs = w.events[:len(w.events):len(w.events)]
 	w.mem.events = w.events[len(w.events):]
-	if cap(w.mem.events) == 0 || cap(w.events) > maxKeptLen { // reusing the tail of a large array would retain all of it
+	if cap(w.mem.events) == 0 || cap(w.events) > maxReusedLen { // reusing the tail of a large array would retain all of it
 		w.mem.events = make([]*mvccpb.Event, 0, eventMemLen)
 	}
-	return w.rev, evs, prevs
+	return w.rev, evs, hasPrevs
 }
 
 const (
 	// eventMemLen is the number of event pointers in one allocation.
 	eventMemLen = 64
 	// maxReusedLen is the capacity above which event and row slices are not reused.
-	maxKeptLen = 16 << 10
+	maxReusedLen = 16 << 10
 )
 
 // Finish loads the previous values for the batch's events and returns the number of bytes read. If that
 // exceeds maxBytes, some values are missing. If Finish fails, the batch must not be applied.
 func (w *Writer) Finish(maxBytes int) (bytes int, err error) {
-	err = w.s.fill(&w.fetch, func(n int) error {
+	err = w.s.loadRows(&w.fetch, func(n int) error {
 		if bytes += n; bytes > maxBytes {
-			return errEnough
+			return errReadLimit
 		}
 		return nil
 	})
-	if err != nil && !errors.Is(err, errEnough) {
+	if err != nil && !errors.Is(err, errReadLimit) {
 		return bytes, err
 	}
 	w.fetch.reset()
-	w.s.noteSize(w.b, rowSize{rev: w.rev, finished: w.s.finished.Load(), bytes: w.s.RowBytes() + w.addedBytes})
+	w.s.maybeStageSize(w.b, sizeRecord{rev: w.rev, finished: w.s.finished.Load(), bytes: w.s.RowBytes() + w.addedBytes})
 	return bytes, nil
 }
 
-var errEnough = errors.New("mvcc: read limit reached")
+var errReadLimit = errors.New("mvcc: read limit reached")
 
 // Compact makes rev the oldest readable revision. It only stages a marker; CompactStep removes the rows
 // later, even after a restart.
@@ -341,24 +341,24 @@ func (w *Writer) Compact(rev int64) error {
 	return nil
 }
 
-var errUnread = errors.New("mvcc: Publish called before Finish loaded the previous values")
+var errPrevsNotLoaded = errors.New("mvcc: Publish called before Finish loaded the previous values")
 
 // Publish makes the batch visible to readers. The engine must have applied it.
 func (w *Writer) Publish() {
 	if len(w.fetch.pending) > 0 {
-		panic(errUnread)
+		panic(errPrevsNotLoaded)
 	}
 	s := w.s
 	s.rowBytes.Add(w.addedBytes)
-	s.changed.Add(int64(len(w.rows)))
-	if s.Deleting() {
+	s.rowsWritten.Add(int64(len(w.rows)))
+	if s.HasPendingDeletes() {
 		s.writtenSinceStep += len(w.rows)
 	}
 	s.mu.Lock()
 	s.index.Publish()
 	s.published.Store(w.rev)
 	s.compacted.Store(w.compacted)
-	s.noteFull()
+	s.updateFull()
 	s.mu.Unlock()
 	w.open = false
 	w.base = w.rev
@@ -369,11 +369,11 @@ func (w *Writer) Publish() {
 func (w *Writer) releaseMemory() {
 	clear(w.rows)
 	clear(w.prevs)
-	if len(w.mem.rows) < maxSpareRows && cap(w.rows) <= maxKeptLen {
+	if len(w.mem.rows) < maxSpareRows && cap(w.rows) <= maxReusedLen {
 		w.mem.rows = append(w.mem.rows, w.rows[:0])
 	}
-	w.rows, w.events, w.deletions, w.b = nil, nil, nil, nil
+	w.rows, w.events, w.largeDeletes, w.b = nil, nil, nil, nil
 	if w.s.shared {
-		w.prevs, w.fetch = nil, w.mem.fetch()
+		w.prevs, w.fetch = nil, w.mem.newPrevFetch()
 	}
 }

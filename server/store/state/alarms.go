@@ -26,12 +26,12 @@ func compareAlarms(a, b alarm) int {
 }
 
 // with returns a list in which a is activated or deactivated, and reports whether that changed anything.
-func (l alarms) with(a alarm, on bool) (next alarms, changed bool) {
+func (l alarms) with(a alarm, active bool) (next alarms, changed bool) {
 	i, found := slices.BinarySearchFunc(l, a, compareAlarms)
-	if found == on {
+	if found == active {
 		return l, false
 	}
-	if on {
+	if active {
 		return slices.Insert(slices.Clone(l), i, a), true
 	}
 	return slices.Delete(slices.Clone(l), i, i+1), true
@@ -54,29 +54,29 @@ func (l alarms) list(t pb.AlarmType) []*pb.AlarmMember {
 
 // check returns the error with which an active alarm rejects a command. CORRUPT rejects every command,
 // NOSPACE only those that add data.
-func (l alarms) check(adds bool) error {
+func (l alarms) check(addsData bool) error {
 	if l.has(pb.AlarmType_CORRUPT) {
 		return ErrCorrupt
 	}
-	if adds && l.has(pb.AlarmType_NOSPACE) {
+	if addsData && l.has(pb.AlarmType_NOSPACE) {
 		return ErrNoSpace
 	}
 	return nil
 }
 
 // HasAlarm reports whether any member has raised an alarm of type t.
-func (k *Keyspace) HasAlarm(t pb.AlarmType) bool { return k.own.Load().alarms.has(t) }
+func (k *Keyspace) HasAlarm(t pb.AlarmType) bool { return k.meta.Load().alarms.has(t) }
 
 // IsFull reports whether requests that add data are rejected. That is the case if this keyspace has the
 // NOSPACE alarm, or if the default keyspace has it, which means that a member is out of space.
 func (k *Keyspace) IsFull() bool {
-	return k.HasAlarm(pb.AlarmType_NOSPACE) || k.full.Load()
+	return k.HasAlarm(pb.AlarmType_NOSPACE) || k.noSpace.Load()
 }
 
 // CheckAlarms returns the error with which an active alarm would reject the request, or nil.
 func (k *Keyspace) CheckAlarms(r proto.Message) error {
 	adds := AddsData(r)
-	if err := k.own.Load().alarms.check(adds); err != nil || !adds || !k.full.Load() {
+	if err := k.meta.Load().alarms.check(adds); err != nil || !adds || !k.noSpace.Load() {
 		return err
 	}
 	return ErrNoSpace

@@ -20,7 +20,7 @@ import (
 // A batch reads only up to its budget for responses, and nothing if no client waits: every member applies a
 // command, and does so again after a restart. Deferred reads return the same data, whatever happens to the
 // keys in between.
-func TestAnswersOfWritesAreReadLater(t *testing.T) {
+func TestResponseReadsAreDeferred(t *testing.T) {
 	const keys, few = 10, 40_000
 	all := &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true}
 	list := &pb.RangeRequest{Key: all.Key, RangeEnd: all.RangeEnd}
@@ -62,10 +62,10 @@ func TestAnswersOfWritesAreReadLater(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := withValues(t, keys, c.limitBytes)
 			e := m.entry(command(t, c.kind, c.body))
-			e.Unanswered = c.unanswered
+			e.NoWaiter = c.unanswered
 			r := m.apply(e).Entries[0].Results[0]
-			if r.Err != nil || (r.Unread != nil) != c.later {
-				t.Fatalf("the error is %v, and %v is left to read", r.Err, r.Unread)
+			if r.Err != nil || (r.Deferred != nil) != c.later {
+				t.Fatalf("the error is %v, and %v is left to read", r.Err, r.Deferred)
 			}
 			m.do(KindPut, put("k0", "newer"))
 			m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
@@ -75,15 +75,15 @@ func TestAnswersOfWritesAreReadLater(t *testing.T) {
 				}
 			}
 			if c.later {
-				if err := r.Unread.Read(nil); err != nil {
+				if err := r.Deferred.Read(nil); err != nil {
 					t.Fatal(err)
 				}
 			}
-			pairs := pairsOf(r.Response)
+			pairs := responseKVs(r.Response)
 			if len(pairs) != c.pairs || slices.ContainsFunc(pairs, func(kv *mvccpb.KeyValue) bool { return len(kv.Value) != 10_000 }) {
 				t.Errorf("the answer has %d pairs, want %d with their old values", len(pairs), c.pairs)
 			}
-			if _, err := m.Step(100, nil); err != nil || m.KV().SweptTo() != m.KV().CompactRev() {
+			if _, err := m.Step(100, nil); err != nil || m.KV().OldestRetainedRev() != m.KV().CompactRev() {
 				t.Errorf("the compaction still waits: %v", err)
 			}
 		})
@@ -94,7 +94,7 @@ func TestAnswersOfWritesAreReadLater(t *testing.T) {
 // value.
 func withValues(t *testing.T, keys, maxAnswersBytes int) *testMachine {
 	t.Helper()
-	m := openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: testGroup, MaxAnswersBytes: maxAnswersBytes})
+	m := openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: testGroup, ReadBudgetBytes: maxAnswersBytes})
 	m.bootstrap()
 	for i := range keys {
 		m.do(KindPut, &pb.PutRequest{Key: fmt.Append(nil, "k", i), Value: make([]byte, 10_000)})
@@ -102,7 +102,7 @@ func withValues(t *testing.T, keys, maxAnswersBytes int) *testMachine {
 	return m
 }
 
-func pairsOf(response proto.Message) (pairs []*mvccpb.KeyValue) {
+func responseKVs(response proto.Message) (pairs []*mvccpb.KeyValue) {
 	if r, ok := response.(*pb.DeleteRangeResponse); ok {
 		return r.PrevKvs
 	}
@@ -117,7 +117,7 @@ func pairsOf(response proto.Message) (pairs []*mvccpb.KeyValue) {
 
 // A client must not retry a command just because its response could not be read, so the error does not wrap
 // its cause.
-func TestAnswerThatCannotBeRead(t *testing.T) {
+func TestDeferredReadFailure(t *testing.T) {
 	full := errors.New("no memory")
 	list := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}}}
 	for effect, c := range map[string]Command{
@@ -125,31 +125,31 @@ func TestAnswerThatCannotBeRead(t *testing.T) {
 		"nothing was changed":    command(t, KindTxn, &pb.TxnRequest{Success: []*pb.RequestOp{list}}),
 	} {
 		r := withValues(t, 3, 1).runAll(c).Entries[0].Results[0]
-		err := r.Unread.Read(func(int) error { return full })
-		if !errors.Is(err, ErrNoAnswer) || errors.Is(err, full) || !strings.Contains(err.Error(), effect) {
-			t.Errorf("the error is %v, want %v and %q", err, ErrNoAnswer, effect)
+		err := r.Deferred.Read(func(int) error { return full })
+		if !errors.Is(err, ErrResponseUnavailable) || errors.Is(err, full) || !strings.Contains(err.Error(), effect) {
+			t.Errorf("the error is %v, want %v and %q", err, ErrResponseUnavailable, effect)
 		}
 	}
 }
 
 // If a client goes away, its deferred reads never start. A compaction waits only maxResponseHold for them.
-func TestAnswerThatNobodyReads(t *testing.T) {
+func TestAbandonedResponseHoldExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := withValues(t, 3, 1)
 		m.do(KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true})
 		m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
 		for _, waits := range []bool{true, false} {
-			if _, err := m.Step(100, nil); err != nil || (m.KV().SweptTo() < m.KV().CompactRev()) != waits {
+			if _, err := m.Step(100, nil); err != nil || (m.KV().OldestRetainedRev() < m.KV().CompactRev()) != waits {
 				t.Errorf("want that the compaction waits: %t; %v", waits, err)
 			}
-			time.Sleep(answerTime)
+			time.Sleep(maxResponseHold)
 		}
 	})
 }
 
 // A response gets maxResponseHold from the time it blocks a compaction, within MaxCompactionHold. Neither the
 // wait for another reader nor the duration of its batch counts against that.
-func TestAnswerAfterASlowReader(t *testing.T) {
+func TestResponseHoldAfterSlowReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := withValues(t, 3, 1)
 		step := func() {
@@ -158,34 +158,34 @@ func TestAnswerAfterASlowReader(t *testing.T) {
 			}
 		}
 		reader := ChangesReader{ID: 1}
-		m.KeepChanges(reader, 1, time.Now())
+		m.HoldChanges(reader, 1, time.Now())
 		m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
 		step()
-		time.Sleep(2 * answerTime)
+		time.Sleep(2 * maxResponseHold)
 
 		r := m.run(KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true})
-		time.Sleep(2 * answerTime)
+		time.Sleep(2 * maxResponseHold)
 		m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
-		m.KeepChanges(reader, m.KV().Rev(), time.Now()) // the reader has caught up
+		m.HoldChanges(reader, m.KV().Rev(), time.Now()) // the reader has caught up
 		step()
-		if err := r.Unread.Read(nil); err != nil || len(pairsOf(r.Response)) != 3 {
-			t.Errorf("the answer has %d pairs, want 3; %v", len(pairsOf(r.Response)), err)
+		if err := r.Deferred.Read(nil); err != nil || len(responseKVs(r.Response)) != 3 {
+			t.Errorf("the answer has %d pairs, want 3; %v", len(responseKVs(r.Response)), err)
 		}
-		if step(); m.KV().SweptTo() != m.KV().CompactRev() {
+		if step(); m.KV().OldestRetainedRev() != m.KV().CompactRev() {
 			t.Error("the compaction still waits")
 		}
 	})
 }
 
 // Visiting deleted keys uses up the read budget, although they add nothing to the response.
-func TestListOfDeletedKeysIsReadLater(t *testing.T) {
-	m := withValues(t, 0, 2*stepBytes)
+func TestRangeOverDeletedKeysIsDeferred(t *testing.T) {
+	m := withValues(t, 0, 2*minReadStepBytes)
 	for i := range 2000 {
 		m.do(KindPut, put(fmt.Sprint("k", i), ""))
 	}
 	all := &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
 	m.do(KindDeleteRange, all)
-	if all.PrevKv = true; m.run(KindDeleteRange, all).Unread == nil {
+	if all.PrevKv = true; m.run(KindDeleteRange, all).Deferred == nil {
 		t.Error("the batch has gone through all deleted keys")
 	}
 }
@@ -266,11 +266,11 @@ func TestLargeBatchesAreDivided(t *testing.T) {
 }
 
 // A retried read reserves only as much as its largest attempt.
-func TestGrowOfAnotherTry(t *testing.T) {
-	total, grown := 0, 0
-	grow := Grow(func(n int) error { total += n; return nil })
+func TestReserveAcrossRetries(t *testing.T) {
+	total, reserved := 0, 0
+	reserve := ReserveFunc(func(n int) error { total += n; return nil })
 	for _, try := range [][]int{{3, 4}, {5}, {6, 3, 1}} {
-		again := grow.beyond(&grown)
+		again := reserve.forAttempt(&reserved)
 		for _, n := range try {
 			if err := again(n); err != nil {
 				t.Fatal(err)
@@ -280,7 +280,7 @@ func TestGrowOfAnotherTry(t *testing.T) {
 	if total != 10 {
 		t.Errorf("%d bytes were counted, want 10", total)
 	}
-	if Grow(nil).beyond(&grown) != nil {
+	if ReserveFunc(nil).forAttempt(&reserved) != nil {
 		t.Error("a read without a limit has one now")
 	}
 }

@@ -16,7 +16,7 @@ import (
 
 const (
 	// maxRetainedBatchBytes limits the size of the engine batch that is kept for reuse.
-	maxKeptBatchBytes = 8 << 20
+	maxRetainedBatchBytes = 8 << 20
 	// maxBatchBytes is the size beyond which a batch accepts no further entry. A command can write far more
 	// than its own length.
 	maxBatchBytes = 64 << 20
@@ -43,12 +43,12 @@ func (m *Machine) Apply(entries []Entry) (Outcome, error) {
 	if err := m.checkEntries(entries); err != nil {
 		return Outcome{}, err
 	}
-	out, err := m.apply(entries[:runLength(entries)])
+	out, err := m.apply(entries[:batchLength(entries)])
 	if err != nil {
 		m.failed = fmt.Errorf("apply after index %d: %w", m.published.Load().index, err)
 		return Outcome{}, m.failed
 	}
-	m.sweeping.note(!m.kv.Settled() || len(m.unsettled) > 0)
+	m.compacting.set(!m.kv.BackgroundWorkDone() || len(m.workQueue) > 0)
 	return out, nil
 }
 
@@ -76,13 +76,13 @@ func (m *Machine) checkEntries(entries []Entry) error {
 //
 // An entry that changes users or roles must end its batch. Readers see new keys before new auth state, and a
 // user who has lost a role must not read keys that were written later.
-func runLength(entries []Entry) int {
+func batchLength(entries []Entry) int {
 	for i := range entries {
 		begins, ends := false, false
 		for j := range entries[i].Commands {
 			kind := entries[i].Commands[j].Kind
 			begins = begins || kind.beginsBatch()
-			ends = ends || kind.changesUsers()
+			ends = ends || kind.changesAuth()
 		}
 		if begins && i > 0 {
 			return i
@@ -96,14 +96,14 @@ func runLength(entries []Entry) int {
 
 func (k Kind) beginsBatch() bool {
 	switch k {
-	case KindKeyspaceOpen, KindKeyspaceSet, KindKeyspaceChange, KindKeyspaceRevive, KindKeyspacePlace:
+	case KindImportFinish, KindKeyspaceSet, KindKeyspaceChange, KindKeyspaceUndelete, KindKeyspacePlace:
 		return true
 	}
 	return false
 }
 
 // batchState is shared by all appliers of one batch.
-type step struct {
+type batchState struct {
 	m     *Machine
 	batch *engine.Batch
 	// cluster is the latest membership state, which may not be published yet.
@@ -111,22 +111,22 @@ type step struct {
 	// index and term identify the entry being applied.
 	index, term uint64
 	// keyspaceAppliers holds an applier for each non-default keyspace that the batch has commands for.
-	others []*applier
+	keyspaceAppliers []*applier
 	// created and deleted are catalog changes that are not published yet.
 	created, deleted []*Keyspace
 	// softDeleted lists the keyspaces to hide from readers, and purged the soft-deleted keyspaces that were
 	// deleted permanently.
-	retired, purged []*Keyspace
+	softDeleted, purged []*Keyspace
 	// imported lists the keyspaces into which the current entry has imported rows.
-	filled  []KeyspaceID
-	answers answers
+	imported []KeyspaceID
+	reads    responseReads
 	// prevBytes counts the bytes read for the previous values of watch events.
 	prevBytes int
 }
 
 // applier applies the commands of one batch to one keyspace.
 type applier struct {
-	*step
+	*batchState
 	k *Keyspace
 	// prefix caches Keyspace.prefix.
 	prefix engine.Prefix
@@ -139,7 +139,7 @@ type applier struct {
 	alarms alarms
 	tokens *auth.Tokens
 	// caller is the user who issued the current command.
-	by auth.Identity
+	caller auth.Identity
 
 	// events holds the watch events of all revisions that the batch has created. rev is the latest revision.
 	events []RevisionEvents
@@ -148,10 +148,10 @@ type applier struct {
 	skipPrevValues bool
 
 	// write and request are reused for each command, so nothing may retain them.
-	now     change
+	write   writeTxn
 	request pb.PutRequest
 	// putResponses holds preallocated responses for the next puts.
-	putAnswers []putAnswer
+	putResponses []putResponseSlot
 }
 
 // apply applies as many of the entries as fit into one engine batch.
@@ -164,18 +164,18 @@ func (m *Machine) apply(entries []Entry) (Outcome, error) {
 	next := &published{}
 	out := Outcome{Entries: make([]EntryResult, len(entries))}
 	for i, e := range entries {
-		r, err := a.entry(e)
+		r, err := a.applyEntry(e)
 		if err != nil {
 			return Outcome{}, fmt.Errorf("entry %d: %w", e.Index, err)
 		}
 		out.Entries[i] = r
 		next.index, next.term = e.Index, e.Term
-		if a.batch.SizeBytes() > maxBatchBytes || a.batch.Len() > maxBatchOps || a.answers.leftBytes <= 0 {
+		if a.batch.SizeBytes() > maxBatchBytes || a.batch.Len() > maxBatchOps || a.reads.budgetBytes <= 0 {
 			out.Entries = out.Entries[:i+1]
 			break
 		}
 	}
-	for _, o := range a.others {
+	for _, o := range a.keyspaceAppliers {
 		if err := o.finish(next); err != nil {
 			return Outcome{}, err
 		}
@@ -187,19 +187,19 @@ func (m *Machine) apply(entries []Entry) (Outcome, error) {
 		return Outcome{}, fmt.Errorf("write batch: %w", err)
 	}
 
-	for _, o := range a.others {
+	for _, o := range a.keyspaceAppliers {
 		o.publish()
-		o.k.count(o.k.kv.RowBytes())
+		o.k.setRowBytes(o.k.kv.RowBytes())
 		if len(o.events) > 0 {
 			out.Keyspaces = append(out.Keyspaces, KeyspaceEvents{Keyspace: o.k, Events: o.events})
 		}
 	}
 	a.publish()
-	m.publishCatalog(&m.step)
+	m.publishCatalog(&m.batchState)
 	next.cluster = a.cluster
 	m.published.Store(next)
-	out.Events, out.Rev, out.Deleted = a.events, a.rev, slices.Concat(a.deleted, a.retired)
-	a.others, a.created, a.deleted, a.retired, a.purged = nil, nil, nil, nil, nil // do not retain these until the next batch
+	out.Events, out.Rev, out.Deleted = a.events, a.rev, slices.Concat(a.deleted, a.softDeleted)
+	a.keyspaceAppliers, a.created, a.deleted, a.softDeleted, a.purged = nil, nil, nil, nil, nil // do not retain these until the next batch
 	return out, nil
 }
 
@@ -232,17 +232,17 @@ func dropPrevValues(revs []RevisionEvents) {
 // publish makes the batch's changes to the keyspace visible to readers.
 func (a *applier) publish() {
 	a.w.Publish()
-	if was := a.k.own.Load(); was.auth != a.auth || !slices.Equal(was.alarms, a.alarms) {
-		a.k.setOwn(&own{auth: a.auth, alarms: a.alarms})
+	if was := a.k.meta.Load(); was.auth != a.auth || !slices.Equal(was.alarms, a.alarms) {
+		a.k.setMeta(&keyspaceMeta{auth: a.auth, alarms: a.alarms})
 	}
-	if a.k.id != DefaultKeyspace && !a.k.kv.Settled() {
-		a.m.sweepLater(a.k)
+	if a.k.id != DefaultKeyspace && !a.k.kv.BackgroundWorkDone() {
+		a.m.queueBackgroundWork(a.k)
 	}
 }
 
 // begin starts a batch and returns the applier of the default keyspace.
 func (m *Machine) begin(p *published, entries []Entry) *applier {
-	if m.batch.SizeBytes() > maxKeptBatchBytes {
+	if m.batch.SizeBytes() > maxRetainedBatchBytes {
 		m.batch = engine.NewBatch()
 	}
 	m.batch.Reset()
@@ -250,22 +250,22 @@ func (m *Machine) begin(p *published, entries []Entry) *applier {
 	for i := range entries {
 		commands += len(entries[i].Commands)
 	}
-	m.step = step{m: m, batch: m.batch, cluster: p.cluster, answers: answers{leftBytes: m.o.MaxAnswersBytes}}
-	m.applier.reset(&m.step, m.Keyspace, m.skipPrevValues)
+	m.batchState = batchState{m: m, batch: m.batch, cluster: p.cluster, reads: responseReads{budgetBytes: m.opts.ReadBudgetBytes}}
+	m.applier.reset(&m.batchState, m.Keyspace, m.skipPrevValues)
 	m.applier.events = make([]RevisionEvents, 0, commands)
 	return &m.applier
 }
 
 // reset prepares the applier for a new batch. It keeps the preallocated put responses.
-func (a *applier) reset(s *step, k *Keyspace, skipPrevValues func(KeyspaceID) bool) {
-	now := k.own.Load()
+func (a *applier) reset(s *batchState, k *Keyspace, skipPrevValues func(KeyspaceID) bool) {
+	current := k.meta.Load()
 	*a = applier{
-		step: s, k: k, prefix: k.prefix, leases: k.leases, w: k.kv.Writer(s.batch),
-		auth: now.auth, alarms: now.alarms, tokens: k.tokens, compacted: k.kv.CompactRev(), rev: k.kv.Rev(),
-		putAnswers: a.putAnswers,
+		batchState: s, k: k, prefix: k.prefix, leases: k.leases, w: k.kv.Writer(s.batch),
+		auth: current.auth, alarms: current.alarms, tokens: k.tokens, compacted: k.kv.CompactRev(), rev: k.kv.Rev(),
+		putResponses: a.putResponses,
 	}
 	if k.Level() >= LargeDeletesLevel {
-		a.w.LimitDeletes(s.m.o.MaxDeletedKeys)
+		a.w.LimitDeletes(s.m.opts.MaxDeletedKeys)
 	}
 	if skipPrevValues != nil && skipPrevValues(k.id) {
 		a.skipPrevValues = true
@@ -274,7 +274,7 @@ func (a *applier) reset(s *step, k *Keyspace, skipPrevValues func(KeyspaceID) bo
 }
 
 // forKeyspace returns the applier for a keyspace, or nil if the keyspace cannot accept commands.
-func (a *applier) in(id KeyspaceID) *applier {
+func (a *applier) forKeyspace(id KeyspaceID) *applier {
 	if id == DefaultKeyspace {
 		return a
 	}
@@ -282,51 +282,51 @@ func (a *applier) in(id KeyspaceID) *applier {
 	if k == nil || k.kv == nil { // still importing, or placed in another Raft group
 		return nil
 	}
-	if i := k.applierAt; i < len(a.others) && a.others[i].k == k {
-		return a.others[i]
+	if i := k.applierIndex; i < len(a.keyspaceAppliers) && a.keyspaceAppliers[i].k == k {
+		return a.keyspaceAppliers[i]
 	}
 	o := &applier{}
-	o.reset(a.step, k, a.m.skipPrevValues)
-	k.applierAt = len(a.others)
-	a.others = append(a.others, o)
+	o.reset(a.batchState, k, a.m.skipPrevValues)
+	k.applierIndex = len(a.keyspaceAppliers)
+	a.keyspaceAppliers = append(a.keyspaceAppliers, o)
 	return o
 }
 
-func (a *applier) entry(e Entry) (EntryResult, error) {
+func (a *applier) applyEntry(e Entry) (EntryResult, error) {
 	var r EntryResult
-	a.index, a.term, a.filled, a.answers.unanswered = e.Index, e.Term, a.filled[:0], e.Unanswered
+	a.index, a.term, a.imported, a.reads.noWaiter = e.Index, e.Term, a.imported[:0], e.NoWaiter
 	if e.Change != nil {
-		r.Change = a.change(*e.Change)
+		r.Change = a.applyMemberChange(*e.Change)
 	}
 	if len(e.Commands) > 0 {
 		r.Results = make([]Result, len(e.Commands))
 	}
 	for i, c := range e.Commands {
-		if i%mvcc.WarmKeys == 0 {
-			a.warm(e.Commands[i:])
+		if i%mvcc.MaxPrefetchKeys == 0 {
+			a.prefetch(e.Commands[i:])
 		}
-		resp, err := a.in(c.Keyspace).command(c)
-		if err != nil && !isResult(err) {
+		resp, err := a.forKeyspace(c.Keyspace).command(c)
+		if err != nil && !isCommandError(err) {
 			return EntryResult{}, fmt.Errorf("command %d: %w", i, err)
 		}
 		if err != nil {
 			r.Results[i].Err = err
 		} else {
-			r.Results[i] = Result{Response: resp, Unread: a.answers.unread}
+			r.Results[i] = Result{Response: resp, Deferred: a.reads.deferred}
 		}
-		a.answers.unread = nil
+		a.reads.deferred = nil
 	}
 	return r, nil
 }
 
 // isCommandError reports whether err is the deterministic result of a command, which is the same on every
 // member, as opposed to an engine failure (invariant 9 in ARCHITECTURE.md).
-func isResult(err error) bool {
+func isCommandError(err error) bool {
 	for _, known := range []error{
 		ErrKeyNotFound, ErrNoSpace, ErrCorrupt, ErrMalformed,
 		ErrIDRemoved, ErrMemberNotFound, ErrPeerURLExists, ErrMembersChanged,
 		ErrKeyspaceNotFound, ErrKeyspaceExists, ErrFormerName, ErrKeyspaceName, ErrTooManyKeyspaces, ErrNotDefault,
-		ErrKeyspaceMoving, ErrOldPlacement, ErrGroupExists, ErrGroupNotFound, ErrTooManyGroups, ErrLastVoter,
+		ErrKeyspaceMoving, ErrStalePlacement, ErrGroupExists, ErrGroupNotFound, ErrTooManyGroups, ErrLastVoter,
 		mvcc.ErrCompacted, mvcc.ErrFutureRev,
 		lease.ErrNotFound, lease.ErrExists, lease.ErrTTLTooLarge,
 	} {
@@ -334,7 +334,7 @@ func isResult(err error) bool {
 			return true
 		}
 	}
-	return auth.IsResult(err)
+	return auth.IsCommandError(err)
 }
 
 // command applies one command. If isCommandError holds for the error, nothing was changed.
@@ -342,8 +342,8 @@ func (a *applier) command(c Command) (proto.Message, error) {
 	if a == nil {
 		return nil, ErrKeyspaceNotFound
 	}
-	a.by = c.By
-	if a.k.id != DefaultKeyspace && a.k.Info().Frozen != 0 {
+	a.caller = c.Caller
+	if a.k.id != DefaultKeyspace && a.k.Info().FrozenFor != 0 {
 		return nil, ErrKeyspaceMoving
 	}
 	switch c.Kind {
@@ -364,15 +364,15 @@ func (a *applier) command(c Command) (proto.Message, error) {
 	case KindAlarm:
 		return a.alarm(c.Body)
 	case KindMemberPublish, KindMemberUpdate, KindClusterVersion, KindDowngrade, KindLevel,
-		KindKeyspaceCreate, KindKeyspaceSet, KindKeyspaceChange, KindKeyspaceDelete, KindKeyspaceDiscard, KindKeyspaceFill, KindKeyspaceOpen,
-		KindKeyspaceRetire, KindKeyspaceRevive:
+		KindKeyspaceCreate, KindKeyspaceSet, KindKeyspaceChange, KindKeyspaceDelete, KindKeyspaceDeleteAtRev, KindImportRows, KindImportFinish,
+		KindKeyspaceSoftDelete, KindKeyspaceUndelete:
 		if a.k.id != DefaultKeyspace {
 			return nil, ErrNotDefault
 		}
 		return a.clusterCommand(c)
-	case KindGroupAdd, KindMemberLeave, KindKeyspacePlace, KindKeyspaceDisplace,
-		KindKeyspaceMove, KindKeyspaceRestore, KindKeyspaceSwitch, KindKeyspaceFreeze, KindKeyspaceAbandon,
-		KindKeyspaceShelve, KindKeyspacePurge:
+	case KindGroupAdd, KindMemberLeave, KindKeyspacePlace, KindPlacementRemove,
+		KindKeyspaceMove, KindKeyspaceRestore, KindKeyspaceSwitch, KindKeyspaceFreeze, KindImportAbort,
+		KindPlacementSoftDelete, KindKeyspacePurge:
 		if a.k.id != DefaultKeyspace {
 			return nil, ErrNotDefault
 		}
@@ -407,8 +407,8 @@ func (a *applier) groupCommand(c Command) (proto.Message, error) {
 		return a.memberLeave(c.Body)
 	case KindKeyspacePlace:
 		return a.placeKeyspace(c.Body)
-	case KindKeyspaceDisplace:
-		return a.displaceKeyspace(c.Body)
+	case KindPlacementRemove:
+		return a.removePlacement(c.Body)
 	case KindKeyspaceMove:
 		return a.moveKeyspace(c.Body)
 	case KindKeyspaceRestore:
@@ -417,12 +417,12 @@ func (a *applier) groupCommand(c Command) (proto.Message, error) {
 		return a.switchKeyspace(c.Body)
 	case KindKeyspaceFreeze:
 		return a.freezeKeyspace(c.Body)
-	case KindKeyspaceShelve:
-		return a.shelveKeyspace(c.Body)
+	case KindPlacementSoftDelete:
+		return a.softDeletePlacement(c.Body)
 	case KindKeyspacePurge:
 		return a.purgeKeyspace(c.Body)
 	}
-	return a.abandonKeyspace(c.Body)
+	return a.abortImport(c.Body)
 }
 
 // decode unmarshals a command body. Protobuf ignores unknown fields, so an older member would apply a newer
@@ -441,7 +441,7 @@ func malformed(request proto.Message, err error) error {
 
 // applyMemberChange validates and applies a membership change, which may have become invalid since it was
 // proposed.
-func (a *applier) change(c MemberChange) ChangeResult {
+func (a *applier) applyMemberChange(c MemberChange) ChangeResult {
 	if err := a.cluster.check(c); err != nil {
 		return ChangeResult{Err: err}
 	}

@@ -363,7 +363,7 @@ func TestReadTxnRefusesWrites(t *testing.T) {
 }
 
 // Restarts and elections add no-op entries and republish the member's name. None of that may change Hash.
-func TestHashTellsTheContent(t *testing.T) {
+func TestHashDependsOnlyOnContent(t *testing.T) {
 	for name, o := range testEngines() {
 		t.Run(name, func(t *testing.T) {
 			m := openMachine(t, o, t.TempDir())
@@ -387,7 +387,7 @@ func TestHashTellsTheContent(t *testing.T) {
 
 // As in etcd, deleted and compacted data stops counting toward the used size immediately, even if the engine
 // reclaims the space later.
-func TestCompactionMakesRoom(t *testing.T) {
+func TestCompactionReducesUsedSize(t *testing.T) {
 	for name, o := range testEngines() {
 		t.Run(name, func(t *testing.T) {
 			m := openMachine(t, o, t.TempDir())

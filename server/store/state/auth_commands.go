@@ -12,12 +12,12 @@ import (
 )
 
 // changesAuth reports whether commands of this kind change users, roles or permissions.
-func (k Kind) changesUsers() bool {
+func (k Kind) changesAuth() bool {
 	return k >= KindAuthEnable && k <= KindRoleRevokePermission && k != KindAuthenticate || k == KindRoleReplacePermission
 }
 
 // GrowsAuthState reports whether commands of this kind can increase the size of the stored users and roles.
-func (k Kind) AddsRights() bool {
+func (k Kind) GrowsAuthState() bool {
 	switch k {
 	case KindUserAdd, KindUserChangePassword, KindUserGrantRole, KindRoleAdd, KindRoleGrantPermission, KindRoleReplacePermission:
 		return true
@@ -31,7 +31,7 @@ func (a *applier) authCommand(c Command) (proto.Message, error) {
 	if c.Kind == KindAuthenticate {
 		return a.authenticate(c.Body)
 	}
-	if err := a.auth.CheckAdmin(a.by); err != nil {
+	if err := a.auth.CheckAdmin(a.caller); err != nil {
 		return nil, err
 	}
 	switch c.Kind {
@@ -40,31 +40,31 @@ func (a *applier) authCommand(c Command) (proto.Message, error) {
 	case KindAuthDisable:
 		return a.authDisable(c.Body)
 	case KindUserAdd:
-		return users(a, c.Body, &pb.AuthUserAddRequest{}, (*auth.State).AddUser, &pb.AuthUserAddResponse{Header: a.header()})
+		return applyAuthChange(a, c.Body, &pb.AuthUserAddRequest{}, (*auth.State).AddUser, &pb.AuthUserAddResponse{Header: a.header()})
 	case KindUserDelete:
 		return a.userDelete(c.Body)
 	case KindUserChangePassword:
 		return a.userChangePassword(c.Body)
 	case KindUserGrantRole:
-		return users(a, c.Body, &pb.AuthUserGrantRoleRequest{}, (*auth.State).GrantRole, &pb.AuthUserGrantRoleResponse{Header: a.header()})
+		return applyAuthChange(a, c.Body, &pb.AuthUserGrantRoleRequest{}, (*auth.State).GrantRole, &pb.AuthUserGrantRoleResponse{Header: a.header()})
 	case KindUserRevokeRole:
-		return users(a, c.Body, &pb.AuthUserRevokeRoleRequest{}, (*auth.State).RevokeRole, &pb.AuthUserRevokeRoleResponse{Header: a.header()})
+		return applyAuthChange(a, c.Body, &pb.AuthUserRevokeRoleRequest{}, (*auth.State).RevokeRole, &pb.AuthUserRevokeRoleResponse{Header: a.header()})
 	case KindRoleAdd:
-		return users(a, c.Body, &pb.AuthRoleAddRequest{}, (*auth.State).AddRole, &pb.AuthRoleAddResponse{Header: a.header()})
+		return applyAuthChange(a, c.Body, &pb.AuthRoleAddRequest{}, (*auth.State).AddRole, &pb.AuthRoleAddResponse{Header: a.header()})
 	case KindRoleDelete:
-		return users(a, c.Body, &pb.AuthRoleDeleteRequest{}, (*auth.State).DeleteRole, &pb.AuthRoleDeleteResponse{Header: a.header()})
+		return applyAuthChange(a, c.Body, &pb.AuthRoleDeleteRequest{}, (*auth.State).DeleteRole, &pb.AuthRoleDeleteResponse{Header: a.header()})
 	case KindRoleGrantPermission:
-		return users(a, c.Body, &pb.AuthRoleGrantPermissionRequest{}, (*auth.State).GrantPermission, &pb.AuthRoleGrantPermissionResponse{Header: a.header()})
+		return applyAuthChange(a, c.Body, &pb.AuthRoleGrantPermissionRequest{}, (*auth.State).GrantPermission, &pb.AuthRoleGrantPermissionResponse{Header: a.header()})
 	case KindRoleReplacePermission:
-		return users(a, c.Body, &pb.AuthRoleGrantPermissionRequest{}, (*auth.State).ReplacePermission, &pb.AuthRoleGrantPermissionResponse{Header: a.header()})
+		return applyAuthChange(a, c.Body, &pb.AuthRoleGrantPermissionRequest{}, (*auth.State).ReplacePermission, &pb.AuthRoleGrantPermissionResponse{Header: a.header()})
 	case KindRoleRevokePermission:
-		return users(a, c.Body, &pb.AuthRoleRevokePermissionRequest{}, (*auth.State).RevokePermission, &pb.AuthRoleRevokePermissionResponse{Header: a.header()})
+		return applyAuthChange(a, c.Body, &pb.AuthRoleRevokePermissionRequest{}, (*auth.State).RevokePermission, &pb.AuthRoleRevokePermissionResponse{Header: a.header()})
 	}
 	return nil, fmt.Errorf("kind %d: %w", c.Kind, ErrUnknownCommand)
 }
 
 // applyAuthChange decodes body into r, applies it to the auth state, and returns resp on success.
-func users[R proto.Message](a *applier, body []byte, r R, change func(*auth.State, *engine.Batch, R) (*auth.State, error), resp proto.Message) (proto.Message, error) {
+func applyAuthChange[R proto.Message](a *applier, body []byte, r R, change func(*auth.State, *engine.Batch, R) (*auth.State, error), resp proto.Message) (proto.Message, error) {
 	if err := decode(body, r); err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func users[R proto.Message](a *applier, body []byte, r R, change func(*auth.Stat
 
 func (a *applier) authEnable(body []byte) (proto.Message, error) {
 	enable := func(s *auth.State, b *engine.Batch, _ *pb.AuthEnableRequest) (*auth.State, error) { return s.Enable(b) }
-	return users(a, body, &pb.AuthEnableRequest{}, enable, &pb.AuthEnableResponse{Header: a.header()})
+	return applyAuthChange(a, body, &pb.AuthEnableRequest{}, enable, &pb.AuthEnableResponse{Header: a.header()})
 }
 
 // authDisable disables authentication and invalidates all tokens.
@@ -89,15 +89,15 @@ func (a *applier) authDisable(body []byte) (proto.Message, error) {
 		}
 		return s.Disable(b), nil
 	}
-	return users(a, body, &pb.AuthDisableRequest{}, disable, &pb.AuthDisableResponse{Header: a.header()})
+	return applyAuthChange(a, body, &pb.AuthDisableRequest{}, disable, &pb.AuthDisableResponse{Header: a.header()})
 }
 
 // userDelete deletes a user and invalidates the user's tokens.
 func (a *applier) userDelete(body []byte) (proto.Message, error) {
 	r := &pb.AuthUserDeleteRequest{}
-	resp, err := users(a, body, r, (*auth.State).DeleteUser, &pb.AuthUserDeleteResponse{Header: a.header()})
+	resp, err := applyAuthChange(a, body, r, (*auth.State).DeleteUser, &pb.AuthUserDeleteResponse{Header: a.header()})
 	if err == nil {
-		a.tokens.Forget(r.Name)
+		a.tokens.InvalidateUser(r.Name)
 	}
 	return resp, err
 }
@@ -105,9 +105,9 @@ func (a *applier) userDelete(body []byte) (proto.Message, error) {
 // userChangePassword changes a password and invalidates the user's tokens.
 func (a *applier) userChangePassword(body []byte) (proto.Message, error) {
 	r := &pb.AuthUserChangePasswordRequest{}
-	resp, err := users(a, body, r, (*auth.State).ChangePassword, &pb.AuthUserChangePasswordResponse{Header: a.header()})
+	resp, err := applyAuthChange(a, body, r, (*auth.State).ChangePassword, &pb.AuthUserChangePasswordResponse{Header: a.header()})
 	if err == nil {
-		a.tokens.Forget(r.Name)
+		a.tokens.InvalidateUser(r.Name)
 	}
 	return resp, err
 }

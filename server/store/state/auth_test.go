@@ -39,19 +39,19 @@ func (m *testMachine) as(user string) auth.Identity {
 }
 
 // commandAs returns a command issued by the given user.
-func by(t *testing.T, id auth.Identity, k Kind, body proto.Message) Command {
+func commandAs(t *testing.T, id auth.Identity, k Kind, body proto.Message) Command {
 	c := command(t, k, body)
-	c.By = id
+	c.Caller = id
 	return c
 }
 
 func (m *testMachine) runAs(id auth.Identity, k Kind, body proto.Message) error {
 	m.t.Helper()
-	return m.runAll(by(m.t.(*testing.T), id, k, body)).Entries[0].Results[0].Err
+	return m.runAll(commandAs(m.t.(*testing.T), id, k, body)).Entries[0].Results[0].Err
 }
 
 // Permissions are checked when the command is applied.
-func TestCommandsAreJudgedWhenApplied(t *testing.T) {
+func TestPermissionsAreCheckedAtApply(t *testing.T) {
 	m := newMachine(t)
 	withUsers(t, m)
 	put := func(key string) *pb.PutRequest { return &pb.PutRequest{Key: []byte(key), Value: []byte("v")} }
@@ -102,8 +102,8 @@ func TestRevokedBeforeApplied(t *testing.T) {
 	m := newMachine(t)
 	withUsers(t, m)
 	u := m.as("u")
-	put := by(t, u, KindPut, &pb.PutRequest{Key: []byte("a")})
-	revoke := by(t, m.as("root"), KindUserRevokeRole, &pb.AuthUserRevokeRoleRequest{Name: "u", Role: "r"})
+	put := commandAs(t, u, KindPut, &pb.PutRequest{Key: []byte("a")})
+	revoke := commandAs(t, m.as("root"), KindUserRevokeRole, &pb.AuthUserRevokeRoleRequest{Name: "u", Role: "r"})
 	results := m.runAll(put, revoke, put).Entries[0].Results
 	if results[0].Err != nil || results[1].Err != nil || !errors.Is(results[2].Err, auth.ErrOldRevision) {
 		t.Errorf("got %v, %v, %v", results[0].Err, results[1].Err, results[2].Err)
@@ -132,11 +132,11 @@ func TestUsersChangeBetweenWrites(t *testing.T) {
 	root := m.as("root")
 	next := auth.Identity{User: "root", Revision: root.Revision + 1}
 	put := func(id auth.Identity, value string) Command {
-		return by(t, id, KindPut, &pb.PutRequest{Key: []byte("a"), Value: []byte(value)})
+		return commandAs(t, id, KindPut, &pb.PutRequest{Key: []byte("a"), Value: []byte(value)})
 	}
 	entries := []Entry{
 		m.entry(put(root, "before")),
-		m.entry(by(t, root, KindUserRevokeRole, &pb.AuthUserRevokeRoleRequest{Name: "u", Role: "r"})),
+		m.entry(commandAs(t, root, KindUserRevokeRole, &pb.AuthUserRevokeRoleRequest{Name: "u", Role: "r"})),
 		m.entry(put(next, "after")),
 	}
 	for i := range entries {
@@ -154,7 +154,7 @@ func TestUsersChangeBetweenWrites(t *testing.T) {
 		}
 		seen = append(seen, fmt.Sprint(value, ", u may read: ", m.Auth().CheckRead(m.as("u"), []byte("a"), nil) == nil))
 	}
-	m.shared.engine = &watchedEngine{m.shared.engine, look}
+	m.groupState.engine = &watchedEngine{m.groupState.engine, look}
 	for _, e := range m.apply(entries...).Entries {
 		if err := e.Results[0].Err; err != nil {
 			t.Fatal(err)
@@ -167,7 +167,7 @@ func TestUsersChangeBetweenWrites(t *testing.T) {
 }
 
 // Users survive a restart, but tokens do not.
-func TestUsersOutliveTheMachine(t *testing.T) {
+func TestUsersSurviveRestart(t *testing.T) {
 	dir := t.TempDir()
 	m := openMachine(t, memory.Opener{}, dir)
 	m.bootstrap()
@@ -199,7 +199,7 @@ func TestUsersOutliveTheMachine(t *testing.T) {
 }
 
 // Deleting a user, changing the password or disabling authentication invalidates tokens.
-func TestTokensEndWithTheirUsers(t *testing.T) {
+func TestAuthChangesInvalidateTokens(t *testing.T) {
 	for name, end := range map[string]func(m *testMachine) error{
 		"deleted": func(m *testMachine) error {
 			return m.runAs(m.as("root"), KindUserDelete, &pb.AuthUserDeleteRequest{Name: "u"})
@@ -230,18 +230,18 @@ func TestKeysOfALeaseAreCheckedOnce(t *testing.T) {
 	put := func(user, key string) error {
 		return m.runAs(m.as(user), KindPut, &pb.PutRequest{Key: []byte(key), Lease: 1})
 	}
-	for i := range fewLeaseKeys + 5 {
+	for i := range maxUncachedLeaseKeys + 5 {
 		if err := put("u", fmt.Sprintf("a%03d", i)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	// wantKnown checks the cached permission of u for the lease.
-	wantKnown := func(barred string) {
+	wantKnown := func(denied string) {
 		t.Helper()
-		m.applier.reset(&m.step, m.Keyspace, nil)
-		m.applier.by = m.as("u")
-		if c := (leaseCaller{m.applier.writer(), barred}); !slices.Contains(m.applier.k.leaseCallers[1], c) {
-			t.Errorf("known are %v, want %v", m.applier.k.leaseCallers[1], c)
+		m.applier.reset(&m.batchState, m.Keyspace, nil)
+		m.applier.caller = m.as("u")
+		if c := (leasePermission{m.applier.currentCaller(), denied}); !slices.Contains(m.applier.k.leasePermissions[1], c) {
+			t.Errorf("known are %v, want %v", m.applier.k.leasePermissions[1], c)
 		}
 	}
 	wantKnown("")
@@ -275,13 +275,13 @@ func TestKeysOfALeaseAreCheckedOnce(t *testing.T) {
 }
 
 // Scanning the lease and scanning the unwritable ranges both find the same denied key.
-func TestLeaseWithAnothersKey(t *testing.T) {
-	for _, others := range []int{0, 100 * fewLeaseKeys} {
+func TestLeaseWithDeniedKey(t *testing.T) {
+	for _, others := range []int{0, 100 * maxUncachedLeaseKeys} {
 		for key, want := range map[string]error{"A": auth.ErrPermissionDenied, "b": nil, "c": auth.ErrPermissionDenied} {
 			m := newMachine(t)
 			m.do(KindLeaseGrant, &pb.LeaseGrantRequest{ID: 1, TTL: 60})
 			puts := []Command{command(t, KindPut, putLeased(key, 1))}
-			for i := range fewLeaseKeys {
+			for i := range maxUncachedLeaseKeys {
 				puts = append(puts, command(t, KindPut, putLeased(fmt.Sprint("a", i), 1)))
 			}
 			for i := range others {

@@ -18,20 +18,20 @@ type KeyspaceInfo struct {
 	Name string
 	// Importing is set while an import is writing to the keyspace. Client requests are rejected until the
 	// import finishes.
-	Filling bool
+	Importing bool
 	// Group is the Raft group that stores the keys. 0 means the group that holds this catalog.
 	Group GroupID
 	// Replaces is the source keyspace if this one is the target of a move or an in-place restore (see
 	// MoveKeyspace), and 0 otherwise. In a source that has already been replaced, it is the source's own ID.
-	From KeyspaceID
+	Replaces KeyspaceID
 	// Origin is the ID that the keyspace had before its first move, or 0 if it never moved. TermBase is added
 	// to the Raft term in responses, so that clients never see the term decrease after a move.
 	Origin   KeyspaceID
 	TermBase uint64
 	// FrozenFor is the ID of the move target for which the keyspace is frozen, or 0. A frozen keyspace
 	// rejects commands. The keyspace's own ID means that it is about to be deleted.
-	Frozen   KeyspaceID
-	Settings KeyspaceSettings
+	FrozenFor KeyspaceID
+	Settings  KeyspaceSettings
 	// DeletedAt is the time of the soft deletion in Unix milliseconds, or 0 if the keyspace is not deleted.
 	// It requires SoftDeleteLevel.
 	DeletedAt int64
@@ -60,18 +60,18 @@ const (
 	rowKeyspaceInfo = rowKeyspace + "info/"
 	rowKeyspaceGone = rowKeyspace + "gone/"
 	// rowKeyspaceFormer requires HostingLevel.
-	rowKeyspaceFormer = rowKeyspace + formerName
-	formerName        = "former/"
+	rowKeyspaceFormer = rowKeyspace + formerRowName
+	formerRowName     = "former/"
 	// rowKeyspaceDisplaced exists only in Raft groups other than the first.
 	rowKeyspaceDisplaced = rowKeyspace + "displaced"
 
-	keyspaceFilling = 1
-	keyspacePlaced  = 2
-	keyspaceTarget  = 4
-	keyspaceMoved   = 8
-	keyspaceFrozen  = 16
-	keyspaceHistory = 32
-	keyspaceRetired = 64
+	flagImporting   = 1
+	flagGroup       = 2
+	flagReplaces    = 4
+	flagOrigin      = 8
+	flagFrozen      = 16
+	flagHistory     = 32
+	flagSoftDeleted = 64
 )
 
 func putKeyspace(b *engine.Batch, prefix engine.Prefix, i *KeyspaceInfo) {
@@ -82,31 +82,31 @@ func putKeyspace(b *engine.Batch, prefix engine.Prefix, i *KeyspaceInfo) {
 func appendKeyspace(b []byte, i *KeyspaceInfo) []byte {
 	at := len(b)
 	b = appendSettings(appendString(append(b, 0), i.Name), i.Settings)
-	if i.Filling {
-		b[at] |= keyspaceFilling
+	if i.Importing {
+		b[at] |= flagImporting
 	}
 	if i.Group != 0 {
-		b[at] |= keyspacePlaced
+		b[at] |= flagGroup
 		b = appendID(b, i.Group)
 	}
-	if i.From != 0 {
-		b[at] |= keyspaceTarget
-		b = appendID(b, i.From)
+	if i.Replaces != 0 {
+		b[at] |= flagReplaces
+		b = appendID(b, i.Replaces)
 	}
 	if i.Origin != 0 {
-		b[at] |= keyspaceMoved
+		b[at] |= flagOrigin
 		b = binary.BigEndian.AppendUint64(appendID(b, i.Origin), i.TermBase)
 	}
-	if i.Frozen != 0 {
-		b[at] |= keyspaceFrozen
-		b = appendID(b, i.Frozen)
+	if i.FrozenFor != 0 {
+		b[at] |= flagFrozen
+		b = appendID(b, i.FrozenFor)
 	}
 	if i.Settings.HistorySeconds != 0 {
-		b[at] |= keyspaceHistory
+		b[at] |= flagHistory
 		b = binary.BigEndian.AppendUint64(b, uint64(i.Settings.HistorySeconds))
 	}
 	if i.DeletedAt != 0 {
-		b[at] |= keyspaceRetired
+		b[at] |= flagSoftDeleted
 		b = binary.BigEndian.AppendUint64(b, uint64(i.DeletedAt))
 	}
 	return b
@@ -114,71 +114,71 @@ func appendKeyspace(b []byte, i *KeyspaceInfo) []byte {
 
 func (d *decoder) keyspace(i *KeyspaceInfo) {
 	flags := d.byte()
-	if flags >= 2*keyspaceRetired {
+	if flags >= 2*flagSoftDeleted {
 		d.fail("unknown keyspace flags %#x", flags)
 	}
-	i.Filling = flags&keyspaceFilling != 0
+	i.Importing = flags&flagImporting != 0
 	i.Name, i.Settings = string(d.bytes()), d.settings()
-	if flags&keyspacePlaced != 0 {
+	if flags&flagGroup != 0 {
 		i.Group = GroupID(d.uint32())
 	}
-	if flags&keyspaceTarget != 0 {
-		i.From = KeyspaceID(d.uint32())
+	if flags&flagReplaces != 0 {
+		i.Replaces = KeyspaceID(d.uint32())
 	}
-	if flags&keyspaceMoved != 0 {
+	if flags&flagOrigin != 0 {
 		i.Origin, i.TermBase = KeyspaceID(d.uint32()), d.uint64()
 	}
-	if flags&keyspaceFrozen != 0 {
-		i.Frozen = KeyspaceID(d.uint32())
+	if flags&flagFrozen != 0 {
+		i.FrozenFor = KeyspaceID(d.uint32())
 	}
-	if flags&keyspaceHistory != 0 {
+	if flags&flagHistory != 0 {
 		i.Settings.HistorySeconds = int64(d.uint64())
 	}
-	if flags&keyspaceRetired != 0 {
+	if flags&flagSoftDeleted != 0 {
 		i.DeletedAt = int64(d.uint64())
 	}
 }
 
-func putKeyspaceLast(b *engine.Batch, prefix engine.Prefix, id KeyspaceID) {
+func putLastKeyspaceID(b *engine.Batch, prefix engine.Prefix, id KeyspaceID) {
 	b.Put(engine.Meta, rowKey(prefix, rowKeyspaceLast), binary.BigEndian.AppendUint64([]byte{rowVersion}, uint64(id)))
 }
 
 // catalogRows is the catalog as loaded from the engine.
 type catalogRows struct {
-	last  KeyspaceID
-	infos []KeyspaceInfo
-	gone  []KeyspaceID
+	lastID     KeyspaceID
+	infos      []KeyspaceInfo
+	purgeQueue []KeyspaceID
 	// deletedNames records the names of deleted keyspaces.
-	former formerNames
+	deletedNames deletedNames
 	// placementFence is the stored value of Machine.PlacementFence.
-	displacedAt uint64
+	placementFence uint64
 }
 
 // decodeRow adds one stored row. name is the part of its key after rowKeyspace.
-func (c *catalogRows) row(name, v *decoder) {
+func (c *catalogRows) decodeRow(name, v *decoder) {
 	const info, gone, last, displaced = "info/", "gone/", "last", "displaced"
 	if string(name.b) == displaced {
 		name.take(len(displaced))
-		c.displacedAt = v.uint64()
+		c.placementFence = v.uint64()
 		return
 	}
-	if bytes.HasPrefix(name.b, []byte(formerName)) {
-		name.take(len(formerName))
-		c.former = c.former.with(former{id: name.keyspaceOf(name.uint64()), rev: int64(v.uint64()), deletedAt: v.uint64(), name: string(v.bytes())})
+	if bytes.HasPrefix(name.b, []byte(formerRowName)) {
+		name.take(len(formerRowName))
+		c.deletedNames = c.deletedNames.with(deletedName{id: name.keyspaceID(name.uint64()), rev: int64(v.uint64()), deleteIndex: v.uint64(), name: string(v.bytes())})
 		return
 	}
 	switch kind := string(name.b[:min(len(name.b), len(info))]); kind {
 	case last:
 		name.take(len(last))
-		c.last = v.keyspaceOf(v.uint64())
+		c.lastID = v.keyspaceID(v.uint64())
 	case info:
 		name.take(len(info))
-		i := KeyspaceInfo{ID: name.keyspaceOf(name.uint64())}
+		i := KeyspaceInfo{ID: name.keyspaceID(name.uint64())}
 		v.keyspace(&i)
 		c.infos = append(c.infos, i)
 	case gone:
 		name.take(len(gone))
-		c.gone = append(c.gone, name.keyspaceOf(name.uint64()))
+		c.purgeQueue = append(c.purgeQueue, name.keyspaceID(name.uint64()))
 	default:
 		name.fail("unknown catalog row %q", kind)
 	}
@@ -191,13 +191,13 @@ type catalog struct {
 	names map[string]*Keyspace
 	ids   map[KeyspaceID]*Keyspace
 	// softDeleted holds the keyspaces that can still be undeleted. The map is replaced, never modified.
-	retired map[KeyspaceID]*Keyspace
+	softDeleted map[KeyspaceID]*Keyspace
 	// origins indexes moved keyspaces by KeyspaceInfo.Origin.
 	origins map[KeyspaceID]*Keyspace
 	// changes is incremented when ids or settings change, and when a keyspace is frozen or unfrozen.
 	changes atomic.Uint64
 	// deletedNames records the names of deleted keyspaces.
-	former formerNames
+	deletedNames deletedNames
 	// lastDeletion is the applied index of the latest deletion in deletedNames.
 	lastDeletion uint64
 }
@@ -206,7 +206,7 @@ func (c *catalog) put(k *Keyspace) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	i := k.Info()
-	if c.ids[k.id] = k; i.From == 0 {
+	if c.ids[k.id] = k; i.Replaces == 0 {
 		c.names[i.Name] = k
 	}
 	if i.Origin != 0 {
@@ -257,7 +257,7 @@ func (k *Keyspace) Info() *KeyspaceInfo {
 // move is writing to it.
 func (k *Keyspace) Ready() bool {
 	i := k.Info()
-	return !i.Filling && i.Group == 0 && i.From == 0
+	return !i.Importing && i.Group == 0 && i.Replaces == 0
 }
 
 // Find returns the keyspace with the given name, or nil. The keyspace may not be Ready.
@@ -279,16 +279,16 @@ func (m *Machine) CatalogChanges() uint64 { return m.catalog.changes.Load() }
 
 // CatalogIndex returns an applied index at or after the latest catalog change. It is updated before the
 // change becomes visible to readers.
-func (m *Machine) CatalogAt() uint64 { return m.catalogAt.Load() }
+func (m *Machine) CatalogIndex() uint64 { return m.catalogIndex.Load() }
 
 // Deleted reports whether the keyspace once existed and has been deleted permanently.
 func (m *Machine) Deleted(id KeyspaceID) bool {
-	if id == DefaultKeyspace || id > KeyspaceID(m.newest.Load()) {
+	if id == DefaultKeyspace || id > KeyspaceID(m.publishedLastID.Load()) {
 		return false
 	}
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
-	return m.catalog.ids[id] == nil && m.catalog.retired[id] == nil
+	return m.catalog.ids[id] == nil && m.catalog.softDeleted[id] == nil
 }
 
 // Keyspaces returns all keyspaces except the default one, sorted by ID.

@@ -22,15 +22,15 @@ func TestNameOfDeletedKeyspace(t *testing.T) {
 
 // The entry that imports the last rows cannot also finish the import, because the engine does not have those
 // rows yet.
-func TestOpenedWithItsLastRows(t *testing.T) {
+func TestImportCannotFinishInItsLastEntry(t *testing.T) {
 	m := newMachine(t)
 	m.must(CreateKeyspace("one", KeyspaceSettings{}, true))
 	id := m.Find("one").ID()
-	out := m.runAll(FillKeyspace(id, fillingOf(t, id, 0, 2)), OpenKeyspace(id))
+	out := m.runAll(ImportRows(id, importChunk(t, id, 0, 2)), FinishImport(id))
 	if r := out.Entries[0].Results[1]; !errors.Is(r.Err, ErrMalformed) || m.Find("one").Ready() {
 		t.Errorf("it is opened: %v, with %d leases", r.Err, m.Find("one").Leases().Len())
 	}
-	m.must(OpenKeyspace(id))
+	m.must(FinishImport(id))
 	if n := m.Find("one").Leases().Len(); n != 1 {
 		t.Errorf("it has %d leases", n)
 	}

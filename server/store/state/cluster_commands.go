@@ -46,7 +46,7 @@ func (a *applier) setAlarm(one alarm, on bool) (changed bool) {
 
 // memberPublish records the name and client URLs that a member announces when it starts.
 func (a *applier) memberPublish(body []byte) (proto.Message, error) {
-	r, member, err := a.memberOf(body)
+	r, member, err := a.decodeMemberRequest(body)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (a *applier) memberPublish(body []byte) (proto.Message, error) {
 
 // memberUpdate replaces a member's peer URLs.
 func (a *applier) memberUpdate(body []byte) (proto.Message, error) {
-	r, member, err := a.memberOf(body)
+	r, member, err := a.decodeMemberRequest(body)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func (a *applier) memberUpdate(body []byte) (proto.Message, error) {
 }
 
 // decodeMemberRequest decodes a request about a member, and returns it with a copy of that member.
-func (a *applier) memberOf(body []byte) (*pb.Member, Member, error) {
+func (a *applier) decodeMemberRequest(body []byte) (*pb.Member, Member, error) {
 	r := &pb.Member{}
 	if err := decode(body, r); err != nil {
 		return nil, Member{}, err

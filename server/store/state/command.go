@@ -66,31 +66,31 @@ const (
 	KindKeyspaceCreate Kind = 27 // CreateKeyspace
 	KindKeyspaceSet    Kind = 28 // SetKeyspace
 	KindKeyspaceDelete Kind = 29 // DeleteKeyspace
-	KindKeyspaceFill   Kind = 30 // ImportRows
-	KindKeyspaceOpen   Kind = 31 // FinishImport
+	KindImportRows     Kind = 30 // ImportRows
+	KindImportFinish   Kind = 31 // FinishImport
 
 	// Commands for multiple Raft groups require GroupsLevel.
-	KindGroupAdd         Kind = 32 // AddGroup
-	KindMemberLeave      Kind = 33 // LeaveMember
-	KindKeyspacePlace    Kind = 34 // PlaceKeyspace
-	KindKeyspaceDisplace Kind = 35 // RemovePlacement
-	KindKeyspaceMove     Kind = 36 // MoveKeyspace
-	KindKeyspaceSwitch   Kind = 37 // SwitchKeyspace
-	KindKeyspaceFreeze   Kind = 38 // FreezeKeyspace
-	KindKeyspaceAbandon  Kind = 39 // AbortImport
+	KindGroupAdd        Kind = 32 // AddGroup
+	KindMemberLeave     Kind = 33 // LeaveMember
+	KindKeyspacePlace   Kind = 34 // PlaceKeyspace
+	KindPlacementRemove Kind = 35 // RemovePlacement
+	KindKeyspaceMove    Kind = 36 // MoveKeyspace
+	KindKeyspaceSwitch  Kind = 37 // SwitchKeyspace
+	KindKeyspaceFreeze  Kind = 38 // FreezeKeyspace
+	KindImportAbort     Kind = 39 // AbortImport
 
 	// KindKeyspaceChange requires SettingsLevel.
 	KindKeyspaceChange Kind = 40 // ChangeKeyspace
 
 	// The next two kinds require HostingLevel.
-	KindKeyspaceRestore Kind = 41 // RestoreKeyspace
-	KindKeyspaceDiscard Kind = 42 // DeleteKeyspaceAtRev
+	KindKeyspaceRestore     Kind = 41 // RestoreKeyspace
+	KindKeyspaceDeleteAtRev Kind = 42 // DeleteKeyspaceAtRev
 
 	// The next four kinds require SoftDeleteLevel.
-	KindKeyspaceRetire Kind = 43 // SoftDeleteKeyspace
-	KindKeyspaceRevive Kind = 44 // UndeleteKeyspace
-	KindKeyspaceShelve Kind = 45 // SoftDeletePlacement
-	KindKeyspacePurge  Kind = 46 // PurgeKeyspace
+	KindKeyspaceSoftDelete  Kind = 43 // SoftDeleteKeyspace
+	KindKeyspaceUndelete    Kind = 44 // UndeleteKeyspace
+	KindPlacementSoftDelete Kind = 45 // SoftDeletePlacement
+	KindKeyspacePurge       Kind = 46 // PurgeKeyspace
 
 	lastKind = KindKeyspacePurge
 )
@@ -102,22 +102,22 @@ type Command struct {
 	Keyspace KeyspaceID
 	Kind     Kind
 	// Caller is the user who issued the request. Permissions are checked when the command is applied.
-	By   auth.Identity
-	Body []byte
+	Caller auth.Identity
+	Body   []byte
 	// RewrittenBytes is the size of the stored values that the command writes again, as a put with
 	// ignore_value does. It is not encoded, so only the proposing member knows it.
-	KeptBytes int
+	RewrittenBytes int
 }
 
 // SizeBytes estimates how many bytes the command writes.
-func (c *Command) SizeBytes() int { return len(c.Body) + c.KeptBytes }
+func (c *Command) SizeBytes() int { return len(c.Body) + c.RewrittenBytes }
 
 // Result is the outcome of one command.
 type Result struct {
 	// Response is the etcd response, with only Revision set in its header. It is nil if Err is set.
 	Response proto.Message
 	// Deferred is set if Response still lacks key-value pairs. Call its Read method to add them.
-	Unread *Unread
+	Deferred *DeferredReads
 	// Err wraps a sentinel error of state, mvcc, lease or auth. If it is set, the command changed nothing.
 	Err error
 }
@@ -130,7 +130,7 @@ type Entry struct {
 	Change      *MemberChange
 	// NoWaiter is set if no client of this member waits for the results. Commands then skip the reads that
 	// only their responses need.
-	Unanswered bool
+	NoWaiter bool
 }
 
 // EntryResult is the outcome of one entry. Results[i] belongs to Commands[i].
@@ -155,7 +155,7 @@ type RevisionEvents struct {
 	NoPrevValues bool
 	// LargeDeletes lists the revision's large deletes, whose events are not in Events. mvcc.Store.History
 	// returns those events once the tombstones are written.
-	Deletions []mvcc.Deletion
+	LargeDeletes []mvcc.LargeDelete
 }
 
 // Outcome is the result of one Apply call.
@@ -213,7 +213,7 @@ func EncodeCommands(origin Origin, firstSeq uint64, cmds []Command) []byte {
 	size := 1 + 8 + 8 + 2*binary.MaxVarintLen64
 	version := byte(commandsVersion)
 	for _, c := range cmds {
-		size += 1 + 2*binary.MaxVarintLen32 + len(c.By.User) + binary.MaxVarintLen64 + len(c.Body)
+		size += 1 + 2*binary.MaxVarintLen32 + len(c.Caller.User) + binary.MaxVarintLen64 + len(c.Body)
 		if c.Keyspace != DefaultKeyspace {
 			version = keyspacesVersion
 		}
@@ -232,8 +232,8 @@ func EncodeCommands(origin Origin, firstSeq uint64, cmds []Command) []byte {
 			b = binary.AppendUvarint(b, uint64(c.Keyspace))
 		}
 		b = append(b, byte(c.Kind))
-		b = appendString(b, c.By.User)
-		b = binary.AppendUvarint(b, c.By.Revision)
+		b = appendString(b, c.Caller.User)
+		b = binary.AppendUvarint(b, c.Caller.Revision)
 		b = appendBytes(b, c.Body)
 	}
 	return b
@@ -243,7 +243,7 @@ func EncodeCommands(origin Origin, firstSeq uint64, cmds []Command) []byte {
 // Errors wrap ErrFormat.
 func DecodeCommands(data []byte) (origin Origin, firstSeq uint64, cmds []Command, err error) {
 	d := decoder{b: data}
-	withKeyspaces, others := d.commandsVersion(), false
+	withKeyspaces, hasNonDefault := d.commandsVersion(), false
 	origin = Origin{Member: d.uint64(), Incarnation: d.uint64()}
 	firstSeq = d.uvarint()
 	n := d.count(4) // a command is at least four bytes long
@@ -252,14 +252,14 @@ func DecodeCommands(data []byte) (origin Origin, firstSeq uint64, cmds []Command
 	}
 	for i := range cmds {
 		if withKeyspaces {
-			cmds[i].Keyspace = d.keyspaceOf(d.uvarint())
-			others = others || cmds[i].Keyspace != DefaultKeyspace
+			cmds[i].Keyspace = d.keyspaceID(d.uvarint())
+			hasNonDefault = hasNonDefault || cmds[i].Keyspace != DefaultKeyspace
 		}
 		cmds[i].Kind = Kind(d.byte())
-		cmds[i].By = auth.Identity{User: string(d.bytes()), Revision: d.uvarint()}
+		cmds[i].Caller = auth.Identity{User: string(d.bytes()), Revision: d.uvarint()}
 		cmds[i].Body = d.bytes()
 	}
-	if withKeyspaces && !others {
+	if withKeyspaces && !hasNonDefault {
 		d.fail("format version %d is not allowed if all commands are for the default keyspace", keyspacesVersion)
 	}
 	if err := d.end(); err != nil {
@@ -284,7 +284,7 @@ func appendID[ID KeyspaceID | GroupID](b []byte, id ID) []byte {
 }
 
 // keyspaceID converts a decoded number to a KeyspaceID, and fails the decoder if it is out of range.
-func (d *decoder) keyspaceOf(id uint64) KeyspaceID {
+func (d *decoder) keyspaceID(id uint64) KeyspaceID {
 	if id > math.MaxUint32 {
 		d.fail("keyspace ID %d is out of range", id)
 	}

@@ -104,7 +104,7 @@ type differ struct {
 	refused int
 }
 
-func TestSameAnswersAsEtcd(t *testing.T) {
+func TestSameResponsesAsEtcd(t *testing.T) {
 	const seed, steps = 20, 3500
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Second)
 	defer cancel()
@@ -245,7 +245,7 @@ func (d *differ) flush() {
 		last := &entries[len(entries)-1]
 		last.Commands = append(last.Commands, p.command)
 	}
-	d.m.o.MaxAnswersBytes = []int{1, 100, maxAnswersBytes}[len(d.events)%3] // so that some reads are deferred
+	d.m.opts.ReadBudgetBytes = []int{1, 100, defaultReadBudgetBytes}[len(d.events)%3] // so that some reads are deferred
 	out := d.m.apply(entries...)
 	d.events = append(d.events, out.Events...)
 	var results []Result
@@ -253,7 +253,7 @@ func (d *differ) flush() {
 		results = append(results, e.Results...)
 	}
 	for i, p := range d.queue {
-		if u := results[i].Unread; u != nil {
+		if u := results[i].Deferred; u != nil {
 			results[i].Err = u.Read(nil)
 		}
 		d.compare(p.request, results[i].Response, results[i].Err, p.want, p.wantErr)

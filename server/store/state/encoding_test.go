@@ -11,7 +11,7 @@ import (
 )
 
 var sampleCommands = []Command{
-	{Kind: KindPut, By: auth.Identity{User: "me", Revision: 300}, Body: []byte("body")},
+	{Kind: KindPut, Caller: auth.Identity{User: "me", Revision: 300}, Body: []byte("body")},
 	{Kind: KindTxn, Body: []byte{}},
 	{Kind: KindLeaseExpire, Body: bytes.Repeat([]byte{0xff}, 300)},
 }

@@ -36,7 +36,7 @@ var (
 	ErrLastVoter = errors.New("membership: cannot remove the last voter")
 
 	// ErrNoDefragmentSpace is wrapped by Defragment if the volume has too little free space for it.
-	ErrNoRoom = engine.ErrNoRoom
+	ErrNoDefragmentSpace = engine.ErrNoSpace
 
 	// ErrKeyspaceNotFound means that no keyspace has this name or ID.
 	ErrKeyspaceNotFound = errors.New("keyspace not found")
@@ -58,7 +58,7 @@ var (
 	// ErrNotLeaving means that the member must first be removed from the other Raft groups; see LeaveMember.
 	ErrNotLeaving = errors.New("the member still belongs to other Raft groups")
 	// ErrStalePlacement means that a placement command is based on outdated state of the first group.
-	ErrOldPlacement = errors.New("stale keyspace placement: the first Raft group may have changed it since")
+	ErrStalePlacement = errors.New("stale keyspace placement: the first Raft group may have changed it since")
 	// ErrGroupExists means that the group ID is taken, or is not the next one in sequence.
 	ErrGroupExists = errors.New("the ID is not the next unused Raft group ID")
 	// ErrGroupNotFound means that no Raft group has this ID.

@@ -36,7 +36,7 @@ func (o countingOpener) Open(dir string) (engine.Engine, error) {
 
 // leasedRows returns a chunk with n revisions, starting at first. Each key is written three times: with one
 // lease, with another, and then alternately with none, with the first lease, or as a delete.
-func leasedRows(t testing.TB, first, n, leases int) (f Filling) {
+func leasedRows(t testing.TB, first, n, leases int) (f ImportChunk) {
 	t.Helper()
 	for i := first; i < first+n; i++ {
 		rev, key := int64(i+2), i/3
@@ -86,11 +86,11 @@ func TestLargeImportOpensAtOnce(t *testing.T) {
 				for i := range leases {
 					lease.Lease{ID: lease.ID(i + 1), TTLSeconds: 60}.Stage(b, KeyspacePrefix(id))
 				}
-				others, err := FillBatch(b)
+				others, err := MetaRows(b)
 				if err != nil {
 					t.Fatal(err)
 				}
-				parts := []Filling{{Others: others}}
+				parts := []ImportChunk{{Meta: others}}
 				for first := 0; first < rows; first += 100 {
 					parts = append(parts, leasedRows(t, first, 100, leases))
 				}
@@ -99,14 +99,14 @@ func TestLargeImportOpensAtOnce(t *testing.T) {
 					slices.Reverse(parts)
 				}
 				for i, f := range parts {
-					m.must(FillKeyspace(id, f))
+					m.must(ImportRows(id, f))
 					if i == len(parts)/2 {
 						restart()
 					}
 				}
 				e := m.engine.(*countingEngine)
 				e.scanned = 0
-				m.must(OpenKeyspace(id))
+				m.must(FinishImport(id))
 				if e.scanned > 10 {
 					t.Errorf("it reads %d rows", e.scanned)
 				}

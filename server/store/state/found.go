@@ -11,16 +11,16 @@ import (
 )
 
 // BootstrapEntry is the Raft log position that represents the initial state of a cluster.
-var First = mvcc.Applied{Index: 1, Term: 1}
+var BootstrapEntry = mvcc.Applied{Index: 1, Term: 1}
 
 // BootstrapEngine is like Machine.Bootstrap for an engine without an open Machine, into which rows up to
 // revision rev have been loaded.
-func Found(e engine.Engine, g GroupID, rev int64, clusterID uint64, members []Member) error {
-	_, err := found(e, g, rev, clusterID, members)
+func BootstrapEngine(e engine.Engine, g GroupID, rev int64, clusterID uint64, members []Member) error {
+	_, err := writeInitialState(e, g, rev, clusterID, members)
 	return err
 }
 
-func found(e engine.Engine, g GroupID, rev int64, clusterID uint64, members []Member) (*cluster, error) {
+func writeInitialState(e engine.Engine, g GroupID, rev int64, clusterID uint64, members []Member) (*cluster, error) {
 	c, b, prefix := &cluster{id: clusterID}, engine.NewBatch(), g.Prefix()
 	putClusterID(b, prefix, clusterID)
 	for _, member := range members {
@@ -30,7 +30,7 @@ func found(e engine.Engine, g GroupID, rev int64, clusterID uint64, members []Me
 		c = c.withMember(member.Clone())
 		putMember(b, prefix, member)
 	}
-	putApplied(b, prefix, First.Index, First.Term, rev)
+	putApplied(b, prefix, BootstrapEntry.Index, BootstrapEntry.Term, rev)
 	if err := e.Apply(b); err != nil {
 		return nil, fmt.Errorf("write initial state: %w", err)
 	}
@@ -58,7 +58,7 @@ const restoredIDGap = 1 << 20
 // lowestRev is nonzero if clients may have used the cluster before the restore, possibly with keyspaces that
 // are not in the backup. New empty keyspaces then start after lowestRev, and all new keyspaces get IDs far
 // above the restored ones.
-func FoundKeyspaces(e engine.Engine, g GroupID, all []RestoredKeyspace, lowestRev int64) error {
+func BootstrapKeyspaces(e engine.Engine, g GroupID, all []RestoredKeyspace, lowestRev int64) error {
 	b := engine.NewBatch()
 	if lowestRev != 0 {
 		putLowestRev(b, g.Prefix(), lowestRev)
@@ -74,7 +74,7 @@ func FoundKeyspaces(e engine.Engine, g GroupID, all []RestoredKeyspace, lowestRe
 		if lowestRev != 0 { // skip at most half of the remaining IDs, so that repeated restores cannot exhaust them
 			last += min(restoredIDGap, (KeyspaceID(engine.LocalRows)-last)/2)
 		}
-		putKeyspaceLast(b, g.Prefix(), last)
+		putLastKeyspaceID(b, g.Prefix(), last)
 		putLevel(b, g.Prefix(), NewestLevel)
 	}
 	if err := e.Apply(b); err != nil {
@@ -97,7 +97,7 @@ func putRestored(b *engine.Batch, g GroupID, all []RestoredKeyspace) (last Keysp
 		}
 		last, names[k.Name] = k.ID, true
 		putKeyspace(b, g.Prefix(), &k.KeyspaceInfo)
-		putApplied(b, prefixOf(g, k.ID), First.Index, First.Term, k.Rev)
+		putApplied(b, prefixOf(g, k.ID), BootstrapEntry.Index, BootstrapEntry.Term, k.Rev)
 	}
 	return last, nil
 }
@@ -128,10 +128,10 @@ func readLowestRev(r engine.Reader, prefix engine.Prefix) (rev int64, err error)
 
 // WithBatchedLoad wraps an engine that already holds rows. Engines can bulk-load only while they are empty,
 // so the wrapper's Load writes ordinary batches instead.
-func Beside(e engine.Engine) engine.Engine { return beside{e} }
+func WithBatchedLoad(e engine.Engine) engine.Engine { return batchedLoadEngine{e} }
 
-type beside struct{ engine.Engine }
+type batchedLoadEngine struct{ engine.Engine }
 
-func (e beside) Load(s engine.Space, parts ...engine.Part) error {
+func (e batchedLoadEngine) Load(s engine.Space, parts ...engine.Part) error {
 	return engine.LoadInBatches(e.Engine, s, parts...)
 }

@@ -22,9 +22,9 @@ func (m *testMachine) makeKeyspaces() {
 	m.t.Helper()
 	m.must(CreateKeyspace("open", KeyspaceSettings{QuotaBytes: 5}, false))
 	m.must(CreateKeyspace("filling", KeyspaceSettings{}, true))
-	m.must(FillKeyspace(fuzzFilling, fillingOf(m.t, fuzzFilling, 0, 2)))
-	m.in(fuzzOpen, KindLeaseGrant, &pb.LeaseGrantRequest{ID: 1, TTL: 60})
-	m.in(fuzzOpen, KindPut, &pb.PutRequest{Key: []byte("a"), Value: []byte("v"), Lease: 1})
+	m.must(ImportRows(fuzzFilling, importChunk(m.t, fuzzFilling, 0, 2)))
+	m.runIn(fuzzOpen, KindLeaseGrant, &pb.LeaseGrantRequest{ID: 1, TTL: 60})
+	m.runIn(fuzzOpen, KindPut, &pb.PutRequest{Key: []byte("a"), Value: []byte("v"), Lease: 1})
 }
 
 // The two highest bits of a fuzzed kind choose one of these keyspaces. The last one does not
@@ -52,14 +52,14 @@ func addKeyspaceCommands(f *testing.F) {
 		{DeleteKeyspace(fuzzOpen), again},
 		{SetKeyspace("open", KeyspaceSettings{Watchers: -1}), DeleteKeyspace(fuzzOpen)},
 		{ChangeKeyspace("open", SettingsChange{QuotaBytes: new(int64), ClientCA: []byte("ca")}), again},
-		{FillKeyspace(fuzzFilling, fillingOf(f, fuzzFilling, 2, 2)), OpenKeyspace(fuzzFilling)},
-		{OpenKeyspace(fuzzFilling), FillKeyspace(fuzzFilling, Filling{})},
-		{again, OpenKeyspace(fuzzFilling + 1)},
-		{DiscardKeyspace(fuzzOpen, 7), again},
-		{RestoreKeyspace(fuzzOpen), OpenKeyspace(fuzzFilling + 1)},
-		{RetireKeyspace(fuzzOpen, 7, time.UnixMilli(9)), ReviveKeyspace(fuzzOpen, "again")},
-		{ShelveKeyspace(7, &KeyspaceInfo{ID: fuzzOpen, DeletedAt: 9}), PlaceKeyspace(8, &KeyspaceInfo{ID: fuzzOpen, Name: "again"})},
-		{RetireKeyspace(fuzzOpen, 7, time.UnixMilli(9)), PurgeKeyspace(&KeyspaceInfo{ID: fuzzOpen, DeletedAt: 9})},
+		{ImportRows(fuzzFilling, importChunk(f, fuzzFilling, 2, 2)), FinishImport(fuzzFilling)},
+		{FinishImport(fuzzFilling), ImportRows(fuzzFilling, ImportChunk{})},
+		{again, FinishImport(fuzzFilling + 1)},
+		{DeleteKeyspaceAtRev(fuzzOpen, 7), again},
+		{RestoreKeyspace(fuzzOpen), FinishImport(fuzzFilling + 1)},
+		{SoftDeleteKeyspace(fuzzOpen, 7, time.UnixMilli(9)), UndeleteKeyspace(fuzzOpen, "again")},
+		{SoftDeletePlacement(7, &KeyspaceInfo{ID: fuzzOpen, DeletedAt: 9}), PlaceKeyspace(8, &KeyspaceInfo{ID: fuzzOpen, Name: "again"})},
+		{SoftDeleteKeyspace(fuzzOpen, 7, time.UnixMilli(9)), PurgeKeyspace(&KeyspaceInfo{ID: fuzzOpen, DeletedAt: 9})},
 	} {
 		f.Add(uint8(pair[0].Kind), pair[0].Body, uint8(pair[1].Kind), pair[1].Body)
 	}
@@ -67,26 +67,26 @@ func addKeyspaceCommands(f *testing.F) {
 
 // putCatalog writes the rows of a catalogue.
 func putCatalog(b *engine.Batch, c *catalogRows) {
-	if c.last != 0 {
-		putKeyspaceLast(b, testGroup.Prefix(), c.last)
+	if c.lastID != 0 {
+		putLastKeyspaceID(b, testGroup.Prefix(), c.lastID)
 	}
 	for i := range c.infos {
 		putKeyspace(b, testGroup.Prefix(), &c.infos[i])
 	}
-	for _, id := range c.gone {
+	for _, id := range c.purgeQueue {
 		b.Put(engine.Meta, rowKey(testGroup.Prefix(), rowKeyspaceGone, uint64(id)), []byte{rowVersion})
 	}
-	for _, f := range c.former {
-		putFormer(b, testGroup.Prefix(), f)
+	for _, f := range c.deletedNames {
+		putDeletedName(b, testGroup.Prefix(), f)
 	}
 }
 
 // sampleCatalog has a row of each kind.
 var sampleCatalog = catalogRows{
-	last: firstKeyspace + 5, gone: []KeyspaceID{firstKeyspace},
-	former: formerNames{"two": {id: firstKeyspace, name: "two", rev: 7, deletedAt: 3}},
+	lastID: firstKeyspace + 5, purgeQueue: []KeyspaceID{firstKeyspace},
+	deletedNames: deletedNames{"two": {id: firstKeyspace, name: "two", rev: 7, deleteIndex: 3}},
 	infos: []KeyspaceInfo{
-		{ID: firstKeyspace + 1, Name: "one", Filling: true, Settings: KeyspaceSettings{QuotaBytes: -1, ClientCA: []byte("ca")}},
+		{ID: firstKeyspace + 1, Name: "one", Importing: true, Settings: KeyspaceSettings{QuotaBytes: -1, ClientCA: []byte("ca")}},
 		{ID: firstKeyspace + 2, Name: "one", DeletedAt: 5},
 	},
 }

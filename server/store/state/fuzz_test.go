@@ -35,8 +35,8 @@ func FuzzRow(f *testing.F) {
 	})
 	f.Add([]byte(rowMember), []byte{rowVersion})
 	f.Fuzz(func(t *testing.T, name, value []byte) {
-		s := &stored{}
-		if err := s.row(name, value); err != nil {
+		s := &storedState{}
+		if err := s.decodeRow(name, value); err != nil {
 			if !errors.Is(err, ErrFormat) {
 				t.Fatalf("%q = %q: %v", name, value, err)
 			}

@@ -30,7 +30,7 @@ type GroupInfo struct {
 	ID GroupID
 	// InitialMembers are the members that the group was bootstrapped with; only ID and Learner are set. Any
 	// other member gets the group's state from its leader.
-	First []Member
+	InitialMembers []Member
 }
 
 // AddGroup returns the command that adds a Raft group. id must be one greater than the highest existing ID.
@@ -57,8 +57,8 @@ func (c *cluster) hasGroup(id GroupID) bool {
 }
 
 func putGroup(b *engine.Batch, prefix engine.Prefix, i *GroupInfo) {
-	v := binary.AppendUvarint([]byte{rowVersion}, uint64(len(i.First)))
-	for _, m := range i.First {
+	v := binary.AppendUvarint([]byte{rowVersion}, uint64(len(i.InitialMembers)))
+	for _, m := range i.InitialMembers {
 		flags := byte(0)
 		if m.Learner {
 			flags = memberLearner
@@ -80,18 +80,18 @@ func (d *decoder) group(id uint64) GroupInfo {
 			d.fail("unknown member flags %#x", flags)
 		}
 		m.Learner = flags&memberLearner != 0
-		g.First = append(g.First, m)
+		g.InitialMembers = append(g.InitialMembers, m)
 	}
 	return g
 }
 
 func (a *applier) addGroup(body []byte) (proto.Message, error) {
-	if err := a.auth.CheckAdmin(a.by); err != nil {
+	if err := a.auth.CheckAdmin(a.caller); err != nil {
 		return nil, err
 	}
 	d := decoder{b: body}
 	i := GroupInfo{ID: GroupID(d.uint32())}
-	if err := d.ended(); err != nil {
+	if err := d.endCommand(); err != nil {
 		return nil, err
 	}
 	next := FirstGroup + 1
@@ -108,7 +108,7 @@ func (a *applier) addGroup(body []byte) (proto.Message, error) {
 	}
 	for _, m := range a.cluster.members {
 		if !slices.Contains(a.cluster.leaving, m.ID) {
-			i.First = append(i.First, Member{ID: m.ID, Learner: m.Learner})
+			i.InitialMembers = append(i.InitialMembers, Member{ID: m.ID, Learner: m.Learner})
 		}
 	}
 	putGroup(a.batch, a.prefix, &i)
@@ -121,7 +121,7 @@ func (a *applier) addGroup(body []byte) (proto.Message, error) {
 func (a *applier) memberLeave(body []byte) (proto.Message, error) {
 	d := decoder{b: body}
 	id := d.uint64()
-	if err := d.ended(); err != nil {
+	if err := d.endCommand(); err != nil {
 		return nil, err
 	}
 	if err := a.cluster.check(MemberChange{Kind: Remove, Member: Member{ID: id}}); err != nil {

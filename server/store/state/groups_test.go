@@ -41,10 +41,10 @@ func TestAddGroup(t *testing.T) {
 					t.Errorf("leaving: %x", l)
 				}
 				k := m.Find("there")
-				if i := k.Info(); i.Group != 2 || !i.Filling || i.Settings.QuotaBytes != 5 || k.Ready() {
+				if i := k.Info(); i.Group != 2 || !i.Importing || i.Settings.QuotaBytes != 5 || k.Ready() {
 					t.Errorf("the keyspace is %+v", i)
 				}
-				if r := m.in(k.ID(), KindPut, put("a", "b")); !errors.Is(r.Err, ErrKeyspaceNotFound) {
+				if r := m.runIn(k.ID(), KindPut, put("a", "b")); !errors.Is(r.Err, ErrKeyspaceNotFound) {
 					t.Errorf("a put to a keyspace of another group: %v", r.Err)
 				}
 			}
@@ -57,8 +57,8 @@ func TestAddGroup(t *testing.T) {
 			}
 			m = openMachineOf(t, opener, dir, Options{Group: FirstGroup})
 			check(m)
-			m.must(OpenKeyspace(m.Find("there").ID()))
-			if m.Find("there").Info().Filling {
+			m.must(FinishImport(m.Find("there").ID()))
+			if m.Find("there").Info().Importing {
 				t.Error("it is still being filled")
 			}
 			if r := m.change(MemberChange{Kind: Remove, Member: Member{ID: 20}}); !errors.Is(r.Err, ErrNotLeaving) {
@@ -94,24 +94,24 @@ func TestPlacement(t *testing.T) {
 			dir := t.TempDir()
 			home := newMachine(t)
 			open := func() *testMachine {
-				return openMachineOf(t, opener, dir, Options{Group: 2, Home: func() *Machine { return home.Machine }})
+				return openMachineOf(t, opener, dir, Options{Group: 2, FirstGroupMachine: func() *Machine { return home.Machine }})
 			}
 			m := open()
 			m.bootstrap()
 			one := &KeyspaceInfo{ID: KeyspaceID(engine.FirstKeyspace) + 7, Name: "one"}
 			m.must(PlaceKeyspace(10, one))
 			m.must(PlaceKeyspace(11, one)) // a retry after a lost response
-			if r := m.in(one.ID, KindPut, put("a", "b")); r.Err != nil {
+			if r := m.runIn(one.ID, KindPut, put("a", "b")); r.Err != nil {
 				t.Fatal(r.Err)
 			}
-			m.must(DisplaceKeyspace(20, one.ID))
+			m.must(RemovePlacement(20, one.ID))
 			for range 2 {
-				if r := m.runAll(PlaceKeyspace(19, one)).Entries[0].Results[0]; !errors.Is(r.Err, ErrOldPlacement) || m.FindID(one.ID) != nil {
+				if r := m.runAll(PlaceKeyspace(19, one)).Entries[0].Results[0]; !errors.Is(r.Err, ErrStalePlacement) || m.FindID(one.ID) != nil {
 					t.Errorf("a keyspace that was taken away came back: %v", r.Err)
 				}
 				m.must(PlaceKeyspace(20, &KeyspaceInfo{ID: one.ID + 1, Name: "two"}))
-				if k := m.Find("two"); k == nil || !k.Ready() || m.DisplacedAt() != 20 {
-					t.Fatalf("the next keyspace is %+v, displaced at %d", k, m.DisplacedAt())
+				if k := m.Find("two"); k == nil || !k.Ready() || m.PlacementFence() != 20 {
+					t.Fatalf("the next keyspace is %+v, displaced at %d", k, m.PlacementFence())
 				}
 				if _, err := m.Flush(); err != nil {
 					t.Fatal(err)

@@ -10,12 +10,12 @@ import (
 
 // ErrKeyHistoryTooLarge means that a key has too many revisions for an index checkpoint. A compaction
 // resolves this.
-var ErrLongKey = mvcc.ErrLongKey
+var ErrKeyHistoryTooLarge = mvcc.ErrKeyHistoryTooLarge
 
 // WriteCheckpoint writes an index checkpoint, which Open can load instead of scanning all rows. It may run
 // concurrently with Apply. The checkpoint is usable only once the state at the time of its completion is
 // durable.
-func (m *Machine) WriteImage(w io.WriterAt) error { return m.kv.WriteImage(w, m.lastApplied) }
+func (m *Machine) WriteCheckpoint(w io.WriterAt) error { return m.kv.WriteCheckpoint(w, m.lastApplied) }
 
 func (m *Machine) lastApplied() mvcc.Applied {
 	index, term := m.Applied()
@@ -23,15 +23,15 @@ func (m *Machine) lastApplied() mvcc.Applied {
 }
 
 // BackgroundWorkDone reports whether all compactions and large deletes of the default keyspace have finished.
-func (m *Machine) Settled() bool { return m.kv.Settled() }
+func (m *Machine) BackgroundWorkDone() bool { return m.kv.BackgroundWorkDone() }
 
 // CheckpointIndex returns the applied index of the index checkpoint that Open loaded, or 0 if it loaded none.
-func (m *Machine) Imaged() uint64 { return m.imaged }
+func (m *Machine) CheckpointIndex() uint64 { return m.checkpointIndex }
 
 // VerifyCheckpoint compares an index checkpoint with the machine's index, which must have been built from the
 // rows. The error wraps engine.ErrCorrupt if Open would accept the checkpoint although it is wrong.
-func (m *Machine) CheckImage(r io.Reader) error {
-	kv, _, err := mvcc.OpenImage(m.engine, m.prefix, r, m.lastApplied())
+func (m *Machine) VerifyCheckpoint(r io.Reader) error {
+	kv, _, err := mvcc.OpenCheckpoint(m.engine, m.prefix, r, m.lastApplied())
 	if err != nil {
 		return err
 	}
@@ -43,18 +43,18 @@ func (m *Machine) CheckImage(r io.Reader) error {
 
 // openKeys opens the key store of the default keyspace, from the index checkpoint if that matches the stored
 // state. checkpointIndex is then the checkpoint's applied index.
-func openKeys(o Options, s *stored) (kv *mvcc.Store, imaged uint64, err error) {
-	if o.Image != nil {
-		var of mvcc.Applied
-		kv, of, err = mvcc.OpenImage(o.Engine, o.Group.Prefix(), o.Image, mvcc.Applied{Index: s.index, Term: s.term})
+func openKeys(o Options, s *storedState) (kv *mvcc.Store, checkpointIndex uint64, err error) {
+	if o.Checkpoint != nil {
+		var checkpointAt mvcc.Applied
+		kv, checkpointAt, err = mvcc.OpenCheckpoint(o.Engine, o.Group.Prefix(), o.Checkpoint, mvcc.Applied{Index: s.index, Term: s.term})
 		if err == nil && kv.Rev() != s.rev {
-			err = fmt.Errorf("%w: the checkpoint ends at revision %d, but the state is at revision %d", mvcc.ErrNoImage, kv.Rev(), s.rev)
+			err = fmt.Errorf("%w: the checkpoint ends at revision %d, but the state is at revision %d", mvcc.ErrCheckpointMismatch, kv.Rev(), s.rev)
 		}
-		if o.OnImage != nil {
-			o.OnImage(err)
+		if o.OnCheckpoint != nil {
+			o.OnCheckpoint(err)
 		}
 		if err == nil {
-			return kv, of.Index, nil
+			return kv, checkpointAt.Index, nil
 		}
 	}
 	if kv, err = mvcc.Open(o.Engine, o.Group.Prefix()); err != nil {
@@ -64,7 +64,7 @@ func openKeys(o Options, s *stored) (kv *mvcc.Store, imaged uint64, err error) {
 }
 
 // checkRev verifies that the key store ends at the revision recorded with the applied index.
-func (s *stored) checkRev(kv *mvcc.Store) error {
+func (s *storedState) checkRev(kv *mvcc.Store) error {
 	if s.rev != 0 && kv.Rev() != s.rev {
 		return fmt.Errorf("applied index %d records revision %d, but the stored rows end at revision %d: %w", s.index, s.rev, kv.Rev(), engine.ErrCorrupt)
 	}

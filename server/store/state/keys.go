@@ -13,40 +13,40 @@ import (
 )
 
 // writeTxn collects the key changes of one command, which form one revision.
-type change struct {
+type writeTxn struct {
 	*applier
 	// dirty is set once a change is staged, so that the command creates a revision.
 	dirty bool
 }
 
-func (a *applier) begin() *change {
+func (a *applier) beginWrite() *writeTxn {
 	a.w.Begin()
-	a.now = change{applier: a}
-	return &a.now
+	a.write = writeTxn{applier: a}
+	return &a.write
 }
 
 // end finishes the command and queues its events for publication (invariant 5 in ARCHITECTURE.md).
-func (c *change) end() {
+func (c *writeTxn) end() {
 	rev, evs, prevs := c.w.End()
 	c.rev = rev
-	if u := c.answers.unread; u != nil {
+	if u := c.reads.deferred; u != nil {
 		u.changed = c.dirty
 	}
 	if c.dirty {
-		c.events = append(c.events, RevisionEvents{Rev: rev, Events: evs, NoPrevValues: !prevs, Deletions: c.w.Deletions()})
+		c.events = append(c.events, RevisionEvents{Rev: rev, Events: evs, NoPrevValues: !prevs, LargeDeletes: c.w.LargeDeletes()})
 	}
 }
 
 // revision returns the revision for the command's response headers: the new revision once the command has
 // changed something, and the current one before.
-func (c *change) revision() int64 {
+func (c *writeTxn) revision() int64 {
 	if c.dirty {
 		return c.w.Rev() + 1
 	}
 	return c.w.Rev()
 }
 
-func (c *change) header() *pb.ResponseHeader { return &pb.ResponseHeader{Revision: c.revision()} }
+func (c *writeTxn) header() *pb.ResponseHeader { return &pb.ResponseHeader{Revision: c.revision()} }
 
 // header returns the response header for a command that changes no keys.
 func (a *applier) header() *pb.ResponseHeader { return &pb.ResponseHeader{Revision: a.rev} }
@@ -59,10 +59,10 @@ func (a *applier) put(body []byte) (proto.Message, error) {
 	if err := a.checkAlarms(true); err != nil {
 		return nil, err
 	}
-	if err := a.auth.CheckPut(a.by, r, a.leaseKeys); err != nil {
+	if err := a.auth.CheckPut(a.caller, r, a.leaseKeys); err != nil {
 		return nil, err
 	}
-	c := a.begin()
+	c := a.beginWrite()
 	defer c.end()
 	if err := c.checkPut(r); err != nil {
 		return nil, err
@@ -72,11 +72,11 @@ func (a *applier) put(body []byte) (proto.Message, error) {
 
 // checkAlarms rejects a command if an alarm forbids it. NOSPACE in the default keyspace means that a member
 // is out of space, so it applies to all keyspaces.
-func (a *applier) checkAlarms(adds bool) error {
-	if err := a.alarms.check(adds); err != nil || a.k.id == DefaultKeyspace {
+func (a *applier) checkAlarms(addsData bool) error {
+	if err := a.alarms.check(addsData); err != nil || a.k.id == DefaultKeyspace {
 		return err
 	}
-	if adds && a.m.applier.alarms.has(pb.AlarmType_NOSPACE) {
+	if addsData && a.m.applier.alarms.has(pb.AlarmType_NOSPACE) {
 		return ErrNoSpace
 	}
 	return nil
@@ -84,7 +84,7 @@ func (a *applier) checkAlarms(adds bool) error {
 
 // checkPut verifies that the put's lease exists, and that the key exists if the put reuses its value or
 // lease.
-func (c *change) checkPut(r *pb.PutRequest) error {
+func (c *writeTxn) checkPut(r *pb.PutRequest) error {
 	if r.Lease != 0 {
 		if _, ok := c.leases.Lookup(lease.ID(r.Lease)); !ok {
 			return lease.ErrNotFound
@@ -101,7 +101,7 @@ func (c *change) checkPut(r *pb.PutRequest) error {
 }
 
 // previous returns the current key-value pair of key, or nil.
-func (c *change) previous(key []byte) (*mvccpb.KeyValue, error) {
+func (c *writeTxn) previous(key []byte) (*mvccpb.KeyValue, error) {
 	res, err := c.w.Range(key, nil, mvcc.RangeOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("read previous value: %w", err)
@@ -113,8 +113,8 @@ func (c *change) previous(key []byte) (*mvccpb.KeyValue, error) {
 }
 
 // put executes a put that checkPut accepted.
-func (c *change) put(r *pb.PutRequest) (*pb.PutResponse, error) {
-	resp := c.putResponse()
+func (c *writeTxn) put(r *pb.PutRequest) (*pb.PutResponse, error) {
+	resp := c.newPutResponse()
 	value, leaseID := r.Value, r.Lease
 	if r.IgnoreValue || r.IgnoreLease {
 		prev, err := c.previous(r.Key)
@@ -129,12 +129,12 @@ func (c *change) put(r *pb.PutRequest) (*pb.PutResponse, error) {
 		}
 	}
 	if r.PrevKv {
-		if err := c.read(&pb.RangeRequest{Key: r.Key}, resp); err != nil {
+		if err := c.readForResponse(&pb.RangeRequest{Key: r.Key}, resp); err != nil {
 			return nil, fmt.Errorf("read previous value: %w", err)
 		}
 	}
 	if r.Lease != 0 {
-		c.noteLeaseKey(lease.ID(r.Lease), r.Key)
+		c.updateLeasePermissions(lease.ID(r.Lease), r.Key)
 	}
 	before := c.w.Put(r.Key, value, leaseID)
 	c.dirty = true
@@ -146,7 +146,7 @@ func (c *change) put(r *pb.PutRequest) (*pb.PutResponse, error) {
 }
 
 // moveLease detaches a key from its old lease and attaches it to the new one.
-func (c *change) moveLease(key []byte, from, to lease.ID) error {
+func (c *writeTxn) moveLease(key []byte, from, to lease.ID) error {
 	if from == to {
 		return nil
 	}
@@ -172,18 +172,18 @@ func (a *applier) deleteRange(body []byte) (proto.Message, error) {
 	if err := a.checkAlarms(false); err != nil {
 		return nil, err
 	}
-	if err := a.auth.CheckDelete(a.by, r); err != nil {
+	if err := a.auth.CheckDelete(a.caller, r); err != nil {
 		return nil, err
 	}
-	c := a.begin()
+	c := a.beginWrite()
 	defer c.end()
 	return c.deleteRange(r)
 }
 
-func (c *change) deleteRange(r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
+func (c *writeTxn) deleteRange(r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
 	resp := &pb.DeleteRangeResponse{}
 	if r.PrevKv {
-		if err := c.read(&pb.RangeRequest{Key: r.Key, RangeEnd: r.RangeEnd}, resp); err != nil {
+		if err := c.readForResponse(&pb.RangeRequest{Key: r.Key, RangeEnd: r.RangeEnd}, resp); err != nil {
 			return nil, fmt.Errorf("read previous values: %w", err)
 		}
 	}
@@ -193,7 +193,7 @@ func (c *change) deleteRange(r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse,
 }
 
 // delete deletes a range. The key store detaches the keys from their leases; see openKeyspace.
-func (c *change) delete(key, end []byte) int64 {
+func (c *writeTxn) delete(key, end []byte) int64 {
 	n := c.w.DeleteRange(key, end)
 	c.dirty = c.dirty || n > 0
 	return n
@@ -215,31 +215,31 @@ func (a *applier) compact(body []byte) (proto.Message, error) {
 }
 
 // putResponseSlot lets a put response and its header share one allocation.
-type putAnswer struct {
+type putResponseSlot struct {
 	resp   pb.PutResponse
 	header pb.ResponseHeader
 }
 
 // putResponsesPerAlloc is the number of put responses in one allocation. Retaining one response retains all
 // of them.
-const answersAtOnce = 32
+const putResponsesPerAlloc = 32
 
-func (a *applier) putResponse() *pb.PutResponse {
-	if len(a.putAnswers) == 0 {
-		a.putAnswers = make([]putAnswer, answersAtOnce)
+func (a *applier) newPutResponse() *pb.PutResponse {
+	if len(a.putResponses) == 0 {
+		a.putResponses = make([]putResponseSlot, putResponsesPerAlloc)
 	}
-	answer := &a.putAnswers[0]
-	a.putAnswers = a.putAnswers[1:]
-	answer.resp.Header = &answer.header
-	return &answer.resp
+	slot := &a.putResponses[0]
+	a.putResponses = a.putResponses[1:]
+	slot.resp.Header = &slot.header
+	return &slot.resp
 }
 
 // minPrefetchKeys is the smallest number of keys for which prefetching pays off.
-const leastWarm = 4
+const minPrefetchKeys = 4
 
 // prefetch loads the index entries for the next commands into the CPU cache; see mvcc.Writer.Prefetch.
-func (a *applier) warm(next []Command) {
-	var keys [mvcc.WarmKeys][]byte
+func (a *applier) prefetch(next []Command) {
+	var keys [mvcc.MaxPrefetchKeys][]byte
 	n := 0
 	for _, c := range next[:min(len(next), len(keys))] {
 		if c.Keyspace != a.k.id {
@@ -250,8 +250,8 @@ func (a *applier) warm(next []Command) {
 			n++
 		}
 	}
-	if n >= leastWarm {
-		a.w.Warm(keys[:n])
+	if n >= minPrefetchKeys {
+		a.w.Prefetch(keys[:n])
 	}
 }
 

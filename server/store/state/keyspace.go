@@ -22,7 +22,7 @@ const DefaultKeyspace KeyspaceID = 0
 // and alarms. It shares the membership and the Raft log with the group's other keyspaces. All methods may run
 // concurrently with Apply and see the published state.
 type Keyspace struct {
-	*shared
+	*groupState
 	id KeyspaceID
 	// prefix is the key prefix of the keyspace's rows.
 	prefix engine.Prefix
@@ -30,52 +30,52 @@ type Keyspace struct {
 	leases *lease.Registry
 	// leasePermissions caches recent permission checks for leases with many keys. The apply goroutine owns
 	// it.
-	leaseCallers map[lease.ID][]leaseCaller
-	tokens       *auth.Tokens
+	leasePermissions map[lease.ID][]leasePermission
+	tokens           *auth.Tokens
 	// meta is replaced by each batch that changes it, before the applied index is published.
-	own  atomic.Pointer[own]
+	meta atomic.Pointer[keyspaceMeta]
 	info atomic.Pointer[KeyspaceInfo]
 	// deleted is set once the keyspace is deleted or soft-deleted.
-	gone atomic.Bool
+	deleted atomic.Bool
 	// compactionPauses counts the active PauseCompaction calls.
-	held atomic.Int32
+	compactionPauses atomic.Int32
 	// holds delays compactions for a limited time; see HoldChanges.
-	keepers keepers
+	holds compactionHolds
 	// countedBytes is this keyspace's share of groupState.keyspaceBytes. The apply goroutine owns it.
 	countedBytes int64
 	// applierIndex is the position of the keyspace's applier in batchState.keyspaceAppliers, if the batch has
 	// commands for it. workQueued is set while the keyspace is in Machine.workQueue. The apply goroutine owns
 	// both.
-	applierAt   int
-	isUnsettled bool
+	applierIndex int
+	workQueued   bool
 	// softDeleteIndex is the Raft index of the soft deletion, or 0 if there was none since startup. The apply
 	// goroutine owns it until the soft deletion is published.
-	retiredAt uint64
+	softDeleteIndex uint64
 	// undeleteIndex is the Raft index of the undeletion, or 0 if there was none since startup. It is
 	// immutable.
-	backAt uint64
+	undeleteIndex uint64
 }
 
 // keyspaceMeta is the immutable auth state and alarm list of a keyspace.
-type own struct {
+type keyspaceMeta struct {
 	auth   *auth.State
 	alarms alarms
 }
 
 // groupState is shared by all keyspaces of a Raft group.
-type shared struct {
+type groupState struct {
 	engine engine.Engine
 	group  GroupID
 	// firstGroup is Options.FirstGroupMachine.
-	home func() *Machine
+	firstGroup func() *Machine
 
 	// published is replaced after the engine and mvcc have made a batch visible, so a reader that sees an
 	// applied index also sees its effects.
 	published atomic.Pointer[published]
 	// noSpace is set while the default keyspace has the NOSPACE alarm.
-	full atomic.Bool
+	noSpace atomic.Bool
 	// memory is shared by the writers of all non-default keyspaces.
-	memory mvcc.Memory
+	memory mvcc.WriterMemory
 	// keyspaceBytes is the total row size of all non-default keyspaces.
 	keyspaceBytes atomic.Int64
 }
@@ -88,8 +88,8 @@ type published struct {
 
 // openKeyspace assembles a keyspace from its key store kv and its state rows s. It loads the auth state, and
 // also the leases if leases is nil.
-func openKeyspace(o Options, g *shared, id KeyspaceID, s *stored, kv *mvcc.Store, leases *lease.Registry) (*Keyspace, error) {
-	k := &Keyspace{shared: g, id: id, prefix: prefixOf(g.group, id), kv: kv, leases: leases}
+func openKeyspace(o Options, g *groupState, id KeyspaceID, s *storedState, kv *mvcc.Store, leases *lease.Registry) (*Keyspace, error) {
+	k := &Keyspace{groupState: g, id: id, prefix: prefixOf(g.group, id), kv: kv, leases: leases}
 	var err error
 	if leases == nil {
 		if k.leases, err = openLeases(g.engine, k.prefix, kv); err != nil {
@@ -99,20 +99,20 @@ func openKeyspace(o Options, g *shared, id KeyspaceID, s *stored, kv *mvcc.Store
 	leases = k.leases
 	kv.OnDetach(func(id int64, key []byte) { leases.Detach(lease.ID(id), key) })
 	if o.Leases != nil {
-		k.leases.Observe(o.Leases)
+		k.leases.SetObserver(o.Leases)
 	}
 	users, err := auth.Open(g.engine, k.prefix)
 	if err != nil {
 		return nil, fmt.Errorf("load users and roles: %w", err)
 	}
-	k.setOwn(&own{auth: users, alarms: s.alarms})
+	k.setMeta(&keyspaceMeta{auth: users, alarms: s.alarms})
 	return k, nil
 }
 
-func (k *Keyspace) setOwn(o *own) {
-	k.own.Store(o)
+func (k *Keyspace) setMeta(o *keyspaceMeta) {
+	k.meta.Store(o)
 	if k.id == DefaultKeyspace {
-		k.full.Store(o.alarms.has(pb.AlarmType_NOSPACE))
+		k.noSpace.Store(o.alarms.has(pb.AlarmType_NOSPACE))
 	}
 }
 
@@ -143,15 +143,15 @@ func openLeases(e engine.Engine, prefix engine.Prefix, kv *mvcc.Store) (*lease.R
 func (k *Keyspace) ID() KeyspaceID { return k.id }
 
 // IsDeleted reports whether the keyspace was deleted or soft-deleted, in which case its rows may be missing.
-func (k *Keyspace) Gone() bool { return k.gone.Load() }
+func (k *Keyspace) IsDeleted() bool { return k.deleted.Load() }
 
 // DeletedStub returns a stand-in for a deleted keyspace, for callers that have not yet noticed the deletion.
 // It has the same users, but no keys or leases.
-func (k *Keyspace) Remains() *Keyspace {
-	r := &Keyspace{shared: k.shared, id: k.id, prefix: k.prefix, kv: k.kv.Emptied(), leases: lease.None(k.prefix), tokens: k.tokens}
-	r.own.Store(k.own.Load())
+func (k *Keyspace) DeletedStub() *Keyspace {
+	r := &Keyspace{groupState: k.groupState, id: k.id, prefix: k.prefix, kv: k.kv.EmptyCopy(), leases: lease.NewEmpty(k.prefix), tokens: k.tokens}
+	r.meta.Store(k.meta.Load())
 	r.info.Store(k.Info())
-	r.gone.Store(true)
+	r.deleted.Store(true)
 	return r
 }
 
@@ -162,13 +162,13 @@ func (k *Keyspace) KV() *mvcc.Store { return k.kv }
 func (k *Keyspace) Leases() *lease.Registry { return k.leases }
 
 // Auth returns the current users and roles.
-func (k *Keyspace) Auth() *auth.State { return k.own.Load().auth }
+func (k *Keyspace) Auth() *auth.State { return k.meta.Load().auth }
 
 // Tokens returns the simple tokens known to this member.
 func (k *Keyspace) Tokens() *auth.Tokens { return k.tokens }
 
 // Alarms returns all active alarms.
-func (k *Keyspace) Alarms() []*pb.AlarmMember { return k.own.Load().alarms.list(pb.AlarmType_NONE) }
+func (k *Keyspace) Alarms() []*pb.AlarmMember { return k.meta.Load().alarms.list(pb.AlarmType_NONE) }
 
 // Size returns the size of the whole engine for the default keyspace, and the size of its own rows for any
 // other keyspace.

@@ -15,14 +15,14 @@ import (
 // CreateKeyspace returns the command that creates a keyspace. If importing is set, the keyspace is populated
 // with ImportRows and opened with FinishImport; otherwise it starts empty. The body has the format of a
 // catalog entry.
-func CreateKeyspace(name string, s KeyspaceSettings, filling bool) Command {
-	return CreateKeyspaceIn(0, name, s, filling)
+func CreateKeyspace(name string, s KeyspaceSettings, importing bool) Command {
+	return CreateKeyspaceIn(0, name, s, importing)
 }
 
 // CreateKeyspaceIn is like CreateKeyspace for a keyspace in another Raft group. The caller must then propose
 // PlaceKeyspace to that group.
-func CreateKeyspaceIn(g GroupID, name string, s KeyspaceSettings, filling bool) Command {
-	return Command{Kind: KindKeyspaceCreate, Body: appendKeyspace(nil, &KeyspaceInfo{Name: name, Settings: s, Filling: filling, Group: g})}
+func CreateKeyspaceIn(g GroupID, name string, s KeyspaceSettings, importing bool) Command {
+	return Command{Kind: KindKeyspaceCreate, Body: appendKeyspace(nil, &KeyspaceInfo{Name: name, Settings: s, Importing: importing, Group: g})}
 }
 
 // DeleteKeyspace returns the command that deletes a keyspace. Its rows are purged in the background.
@@ -35,7 +35,7 @@ func KeyspacePrefix(id KeyspaceID) engine.Prefix { return prefixOf(0, id) }
 
 // keyspaceCommand applies a catalog change. The caller needs the root role in the default keyspace.
 func (a *applier) keyspaceCommand(c Command) (proto.Message, error) {
-	if err := a.auth.CheckAdmin(a.by); err != nil {
+	if err := a.auth.CheckAdmin(a.caller); err != nil {
 		return nil, err
 	}
 	d := decoder{b: c.Body}
@@ -47,8 +47,8 @@ func (a *applier) keyspaceCommand(c Command) (proto.Message, error) {
 		return a.setKeyspace(&d)
 	case KindKeyspaceChange:
 		err = a.changeKeyspace(&d)
-	case KindKeyspaceRevive:
-		err = a.reviveKeyspace(&d)
+	case KindKeyspaceUndelete:
+		err = a.undeleteKeyspace(&d)
 	default:
 		id := KeyspaceID(d.uint32())
 		k := a.m.byID[id]
@@ -56,14 +56,14 @@ func (a *applier) keyspaceCommand(c Command) (proto.Message, error) {
 			return nil, ErrKeyspaceNotFound
 		}
 		switch c.Kind {
-		case KindKeyspaceFill:
-			err = a.fillKeyspace(k, &d)
-		case KindKeyspaceOpen:
-			err = a.openKeyspace(k, &d)
-		case KindKeyspaceDiscard:
-			err = a.discardKeyspace(k, &d)
-		case KindKeyspaceRetire:
-			err = a.retireKeyspace(k, &d)
+		case KindImportRows:
+			err = a.importRows(k, &d)
+		case KindImportFinish:
+			err = a.finishImport(k, &d)
+		case KindKeyspaceDeleteAtRev:
+			err = a.deleteKeyspaceAtRev(k, &d)
+		case KindKeyspaceSoftDelete:
+			err = a.softDeleteKeyspace(k, &d)
 		default:
 			err = a.deleteKeyspace(k, &d)
 		}
@@ -84,7 +84,7 @@ func CreatedID(r Result) KeyspaceID {
 }
 
 // endCommand is like end, but wraps the error in ErrMalformed.
-func (d *decoder) ended() error {
+func (d *decoder) endCommand() error {
 	if err := d.end(); err != nil {
 		return fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
@@ -94,7 +94,7 @@ func (d *decoder) ended() error {
 func (a *applier) createKeyspace(d *decoder) error {
 	i := &KeyspaceInfo{}
 	d.keyspace(i)
-	if err := d.ended(); err != nil {
+	if err := d.endCommand(); err != nil {
 		return err
 	}
 	if i.Group != 0 && !a.cluster.hasGroup(i.Group) {
@@ -103,13 +103,13 @@ func (a *applier) createKeyspace(d *decoder) error {
 	if err := CheckKeyspaceName(i.Name); err != nil {
 		return err
 	}
-	if a.named(i.Name) != nil {
+	if a.findByName(i.Name) != nil {
 		return ErrKeyspaceExists
 	}
-	if a.m.FormerRev(i.Name) != 0 && !i.Filling {
+	if a.m.FormerRev(i.Name) != 0 && !i.Importing {
 		return ErrFormerName
 	}
-	i.From, i.Origin, i.TermBase, i.Frozen, i.DeletedAt = 0, 0, 0, 0, 0
+	i.Replaces, i.Origin, i.TermBase, i.FrozenFor, i.DeletedAt = 0, 0, 0, 0, 0
 	return a.addKeyspace(i)
 }
 
@@ -119,35 +119,35 @@ func (a *applier) addKeyspace(i *KeyspaceInfo) error {
 	if i.ID = max(m.lastID+1, KeyspaceID(engine.FirstKeyspace)); i.ID >= KeyspaceID(engine.LocalRows) {
 		return ErrTooManyKeyspaces
 	}
-	k, err := m.openOther(*i)
+	k, err := m.openFromCatalog(*i)
 	if err != nil {
 		return fmt.Errorf("open keyspace %q: %w", i.Name, err)
 	}
 	m.lastID, m.byID[i.ID] = i.ID, k
-	putKeyspaceLast(a.batch, a.prefix, i.ID)
+	putLastKeyspaceID(a.batch, a.prefix, i.ID)
 	putKeyspace(a.batch, a.prefix, i)
 	a.created = append(a.created, k)
 	return nil
 }
 
 // findByName returns the keyspace with the given name, including one created by the current batch, or nil.
-func (a *applier) named(name string) *Keyspace {
+func (a *applier) findByName(name string) *Keyspace {
 	for _, k := range a.created {
-		if k.Info().Name == name && k.Info().From == 0 && a.m.byID[k.id] == k {
+		if k.Info().Name == name && k.Info().Replaces == 0 && a.m.byID[k.id] == k {
 			return k
 		}
 	}
-	if k := a.m.catalog.find(name); k != nil && k.Info().From == 0 && a.m.byID[k.id] == k {
+	if k := a.m.catalog.find(name); k != nil && k.Info().Replaces == 0 && a.m.byID[k.id] == k {
 		return k
 	}
 	return nil
 }
 
 func (a *applier) deleteKeyspace(k *Keyspace, d *decoder) error {
-	if err := d.ended(); err != nil {
+	if err := d.endCommand(); err != nil {
 		return err
 	}
-	if k.Info().From != 0 { // the keyspace has moved and has a new ID
+	if k.Info().Replaces != 0 { // the keyspace has moved and has a new ID
 		return ErrKeyspaceNotFound
 	}
 	a.dropKeyspace(k)
@@ -157,73 +157,73 @@ func (a *applier) deleteKeyspace(k *Keyspace, d *decoder) error {
 // dropKeyspace deletes a keyspace permanently. Its rows are purged in the background.
 func (a *applier) dropKeyspace(k *Keyspace) {
 	delete(a.m.byID, k.id)
-	delete(a.m.filling, k.id)
-	a.forget(k.id)
+	delete(a.m.importing, k.id)
+	a.stagePurge(k.id)
 	a.deleted = append(a.deleted, k)
 }
 
 // stagePurge deletes a keyspace's catalog row and records that its own rows still have to be purged.
-func (a *applier) forget(id KeyspaceID) {
+func (a *applier) stagePurge(id KeyspaceID) {
 	a.batch.Delete(engine.Meta, rowKey(a.prefix, rowKeyspaceInfo, uint64(id)))
 	a.batch.Put(engine.Meta, rowKey(a.prefix, rowKeyspaceGone, uint64(id)), []byte{rowVersion})
 }
 
 // openFromCatalog opens the non-default keyspace that a catalog entry describes.
-func (m *Machine) openOther(i KeyspaceInfo) (*Keyspace, error) {
+func (m *Machine) openFromCatalog(i KeyspaceInfo) (*Keyspace, error) {
 	prefix := prefixOf(m.group, i.ID)
 	if i.Group != 0 {
-		k := &Keyspace{shared: m.shared, id: i.ID, prefix: prefix}
-		k.own.Store(&own{})
+		k := &Keyspace{groupState: m.groupState, id: i.ID, prefix: prefix}
+		k.meta.Store(&keyspaceMeta{})
 		k.info.Store(&i)
 		return k, nil
 	}
-	if i.Filling {
-		into, err := newFilling(m.engine, prefix, &m.memory)
+	if i.Importing {
+		imp, err := newImporter(m.engine, prefix, &m.memory)
 		if err != nil {
 			return nil, err
 		}
-		k := &Keyspace{shared: m.shared, id: i.ID, prefix: prefix}
-		k.own.Store(&own{})
+		k := &Keyspace{groupState: m.groupState, id: i.ID, prefix: prefix}
+		k.meta.Store(&keyspaceMeta{})
 		k.info.Store(&i)
-		k.count(into.RowBytes())
-		m.filling[i.ID] = into
+		k.setRowBytes(imp.RowBytes())
+		m.importing[i.ID] = imp
 		return k, nil
 	}
 	kv, err := mvcc.OpenShared(m.engine, prefix, &m.memory)
 	if err != nil {
 		return nil, err
 	}
-	k, err := m.openRest(i.ID, kv, nil)
+	k, err := m.openWithStore(i.ID, kv, nil)
 	if err != nil {
 		return nil, err
 	}
 	k.info.Store(&i)
-	k.count(kv.RowBytes())
+	k.setRowBytes(kv.RowBytes())
 	return k, nil
 }
 
 // openWithStore opens a keyspace whose key store is already open. It loads the leases if leases is nil.
-func (m *Machine) openRest(id KeyspaceID, kv *mvcc.Store, leases *lease.Registry) (*Keyspace, error) {
-	s, err := load(m.engine, prefixOf(m.group, id))
+func (m *Machine) openWithStore(id KeyspaceID, kv *mvcc.Store, leases *lease.Registry) (*Keyspace, error) {
+	s, err := loadState(m.engine, prefixOf(m.group, id))
 	if err != nil {
 		return nil, err
 	}
 	if err := s.checkRev(kv); err != nil {
 		return nil, err
 	}
-	k, err := openKeyspace(m.o, m.shared, id, s, kv, leases)
+	k, err := openKeyspace(m.opts, m.groupState, id, s, kv, leases)
 	if err != nil {
 		return nil, err
 	}
-	k.tokens = m.tokens.Another()
-	if !kv.Settled() {
-		m.sweepLater(k)
+	k.tokens = m.tokens.NewSibling()
+	if !kv.BackgroundWorkDone() {
+		m.queueBackgroundWork(k)
 	}
 	return k, nil
 }
 
 // setRowBytes updates the keyspace's share of the group's total size. It must run on the apply goroutine.
-func (k *Keyspace) count(rowBytes int64) {
+func (k *Keyspace) setRowBytes(rowBytes int64) {
 	k.keyspaceBytes.Add(rowBytes - k.countedBytes)
 	k.countedBytes = rowBytes
 }

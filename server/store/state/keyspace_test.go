@@ -38,17 +38,17 @@ func (g *generator) anyCommand(t *testing.T, term uint64) Command {
 	case n < 96:
 		return SetKeyspace(name, KeyspaceSettings{Watchers: int64(n), ClientCA: []byte("ca")})
 	case n < 97:
-		return FillKeyspace(id, fillingOf(t, id, g.rng.Intn(3), g.rng.Intn(3)))
+		return ImportRows(id, importChunk(t, id, g.rng.Intn(3), g.rng.Intn(3)))
 	case n < 99:
-		return OpenKeyspace(id)
+		return FinishImport(id)
 	}
 	switch g.rng.Intn(6) {
 	case 0:
-		return DiscardKeyspace(id, int64(g.rng.Intn(9)))
+		return DeleteKeyspaceAtRev(id, int64(g.rng.Intn(9)))
 	case 1, 2:
-		return RetireKeyspace(id, int64(g.rng.Intn(9)), time.UnixMilli(int64(g.rng.Intn(9))))
+		return SoftDeleteKeyspace(id, int64(g.rng.Intn(9)), time.UnixMilli(int64(g.rng.Intn(9))))
 	case 3:
-		return ReviveKeyspace(id, name)
+		return UndeleteKeyspace(id, name)
 	case 4:
 		return PurgeKeyspace(&KeyspaceInfo{ID: id, DeletedAt: int64(g.rng.Intn(9))})
 	}
@@ -56,7 +56,7 @@ func (g *generator) anyCommand(t *testing.T, term uint64) Command {
 }
 
 // importChunk returns a chunk with one row per revision, starting at first, and a lease.
-func fillingOf(t testing.TB, id KeyspaceID, first, rows int) (f Filling) {
+func importChunk(t testing.TB, id KeyspaceID, first, rows int) (f ImportChunk) {
 	t.Helper()
 	for rev := first + 2; rev < first+2+rows; rev++ {
 		value := fmt.Sprintf("\x0a\x01k\x10%c\x18%c\x20\x01\x2a\x01v", rev, rev)
@@ -65,11 +65,11 @@ func fillingOf(t testing.TB, id KeyspaceID, first, rows int) (f Filling) {
 	}
 	b := engine.NewBatch()
 	lease.Lease{ID: 1, TTLSeconds: 9}.Stage(b, KeyspacePrefix(id))
-	others, err := FillBatch(b)
+	others, err := MetaRows(b)
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.Others = others
+	f.Meta = others
 	return f
 }
 
@@ -77,7 +77,7 @@ func fillingOf(t testing.TB, id KeyspaceID, first, rows int) (f Filling) {
 func (m *testMachine) describeKeyspaces() string {
 	m.t.Helper()
 	var s strings.Builder
-	for _, k := range append(m.Keyspaces(), m.Retired()...) {
+	for _, k := range append(m.Keyspaces(), m.SoftDeleted()...) {
 		fmt.Fprintf(&s, "%+v", *k.Info())
 		if k.Ready() {
 			hash, err := k.Hash()
@@ -93,7 +93,7 @@ func (m *testMachine) describeKeyspaces() string {
 }
 
 // runIn is like run for a non-default keyspace.
-func (m *testMachine) in(id KeyspaceID, k Kind, body proto.Message) Result {
+func (m *testMachine) runIn(id KeyspaceID, k Kind, body proto.Message) Result {
 	m.t.Helper()
 	c := command(m.t, k, body)
 	c.Keyspace = id
@@ -112,16 +112,16 @@ func TestKeyspaces(t *testing.T) {
 			m.must(CreateKeyspace("two", KeyspaceSettings{}, false))
 			one, two := m.Find("one"), m.Find("two")
 			for i := range 20 {
-				m.in(one.ID(), KindPut, put("a", fmt.Sprint(i)))
+				m.runIn(one.ID(), KindPut, put("a", fmt.Sprint(i)))
 			}
-			if r := m.in(one.ID(), KindLeaseGrant, &pb.LeaseGrantRequest{ID: 7, TTL: 60}); r.Err != nil {
+			if r := m.runIn(one.ID(), KindLeaseGrant, &pb.LeaseGrantRequest{ID: 7, TTL: 60}); r.Err != nil {
 				t.Fatal(r.Err)
 			}
-			m.in(two.ID(), KindAlarm, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE, MemberID: 10})
-			if r := m.in(two.ID(), KindPut, put("a", "x")); !errors.Is(r.Err, ErrNoSpace) {
+			m.runIn(two.ID(), KindAlarm, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE, MemberID: 10})
+			if r := m.runIn(two.ID(), KindPut, put("a", "x")); !errors.Is(r.Err, ErrNoSpace) {
 				t.Errorf("a full keyspace takes a put: %v", r.Err)
 			}
-			if r := m.in(one.ID(), KindCompact, &pb.CompactionRequest{Revision: 20}); r.Err != nil {
+			if r := m.runIn(one.ID(), KindCompact, &pb.CompactionRequest{Revision: 20}); r.Err != nil {
 				t.Fatal(r.Err)
 			}
 			m.settle()
@@ -175,13 +175,13 @@ func TestDeletedKeyspace(t *testing.T) {
 			m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
 			k := m.Find("one")
 			for i := range 500 {
-				m.in(k.ID(), KindPut, put(fmt.Sprint(i), "v"))
+				m.runIn(k.ID(), KindPut, put(fmt.Sprint(i), "v"))
 			}
 			m.must(DeleteKeyspace(k.ID()))
-			if m.Find("one") != nil || !k.Gone() {
+			if m.Find("one") != nil || !k.IsDeleted() {
 				t.Error("it is still there")
 			}
-			if r := m.in(k.ID(), KindPut, put("a", "x")); !errors.Is(r.Err, ErrKeyspaceNotFound) {
+			if r := m.runIn(k.ID(), KindPut, put("a", "x")); !errors.Is(r.Err, ErrKeyspaceNotFound) {
 				t.Errorf("it takes a put: %v", r.Err)
 			}
 			m.settle()
@@ -206,7 +206,7 @@ func TestDeletedKeyspace(t *testing.T) {
 }
 
 // An imported keyspace is unusable until the import has finished, also across a restart.
-func TestFilledKeyspace(t *testing.T) {
+func TestImportedKeyspace(t *testing.T) {
 	for name, opener := range testEngines() {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -214,8 +214,8 @@ func TestFilledKeyspace(t *testing.T) {
 			m.bootstrap()
 			m.must(CreateKeyspace("one", KeyspaceSettings{}, true))
 			id := m.Find("one").ID()
-			m.must(FillKeyspace(id, fillingOf(t, id, 0, 2)))
-			if r := m.in(id, KindPut, put("a", "x")); !errors.Is(r.Err, ErrKeyspaceNotFound) || m.Find("one").Ready() {
+			m.must(ImportRows(id, importChunk(t, id, 0, 2)))
+			if r := m.runIn(id, KindPut, put("a", "x")); !errors.Is(r.Err, ErrKeyspaceNotFound) || m.Find("one").Ready() {
 				t.Errorf("it takes a put: %v", r.Err)
 			}
 			if _, err := m.Flush(); err != nil {
@@ -225,19 +225,19 @@ func TestFilledKeyspace(t *testing.T) {
 				t.Fatal(err)
 			}
 			m = openMachine(t, opener, dir)
-			if r := m.runAll(FillKeyspace(id, fillingOf(t, id, 1, 2))).Entries[0].Results[0]; !errors.Is(r.Err, ErrMalformed) {
+			if r := m.runAll(ImportRows(id, importChunk(t, id, 1, 2))).Entries[0].Results[0]; !errors.Is(r.Err, ErrMalformed) {
 				t.Errorf("it takes a revision again: %v", r.Err)
 			}
-			m.must(FillKeyspace(id, fillingOf(t, id, 2, 2)))
-			m.must(OpenKeyspace(id))
+			m.must(ImportRows(id, importChunk(t, id, 2, 2)))
+			m.must(FinishImport(id))
 			k := m.Find("one")
 			if !k.Ready() || k.KV().Rev() != 5 || k.Leases().Len() != 1 {
 				t.Fatalf("ready %v at revision %d with %d leases", k.Ready(), k.KV().Rev(), k.Leases().Len())
 			}
-			if r := m.in(id, KindPut, put("a", "x")); r.Err != nil || k.KV().Rev() != 6 {
+			if r := m.runIn(id, KindPut, put("a", "x")); r.Err != nil || k.KV().Rev() != 6 {
 				t.Errorf("a put: %v, revision %d", r.Err, k.KV().Rev())
 			}
-			if r := m.runAll(FillKeyspace(id, Filling{})).Entries[0].Results[0]; !errors.Is(r.Err, ErrKeyspaceExists) {
+			if r := m.runAll(ImportRows(id, ImportChunk{})).Entries[0].Results[0]; !errors.Is(r.Err, ErrKeyspaceExists) {
 				t.Errorf("an open keyspace can be filled: %v", r.Err)
 			}
 		})
@@ -275,7 +275,7 @@ func TestIdleKeyspaceIsSmall(t *testing.T) {
 			put := &pb.PutRequest{Key: fmt.Appendf(nil, "/registry/things/%d", k), Value: make([]byte, 256)}
 			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 		}
-		if r := m.in(m.Find(name).ID(), KindTxn, txn); r.Err != nil {
+		if r := m.runIn(m.Find(name).ID(), KindTxn, txn); r.Err != nil {
 			t.Fatal(r.Err)
 		}
 	}
@@ -297,14 +297,14 @@ func TestCommandsOfManyKeyspaces(t *testing.T) {
 	}
 	a := m.begin(m.published.Load(), nil)
 	for _, id := range ids {
-		a.in(id)
+		a.forKeyspace(id)
 	}
 	find := func(id KeyspaceID) time.Duration {
 		shortest := time.Hour // take the minimum, because the CPU is shared
 		for range 20 {
 			began := time.Now()
 			for range calls {
-				if a.in(id).k.id != id {
+				if a.forKeyspace(id).k.id != id {
 					t.Fatal("it is another one's")
 				}
 			}

@@ -16,25 +16,25 @@ const (
 	// milliseconds.
 	maxDeletedKeys = 4096
 	// DeleteRetryInterval is the delay before retrying a read that failed with mvcc.ErrDeletePending.
-	DeletePause = 10 * time.Millisecond
+	DeleteRetryInterval = 10 * time.Millisecond
 )
 
 // RetryWhileDeleting calls read until it no longer fails with mvcc.ErrDeletePending. The apply goroutine must
 // keep calling Step in the meantime.
 func (k *Keyspace) RetryWhileDeleting(ctx context.Context, read func() error) error {
 	for {
-		if err := read(); !errors.Is(err, mvcc.ErrDeleting) {
+		if err := read(); !errors.Is(err, mvcc.ErrDeletePending) {
 			return err
 		}
 		// The large delete never finishes if the keyspace is deleted or the engine is closed.
-		if k.Gone() {
+		if k.IsDeleted() {
 			return ErrKeyspaceNotFound
 		}
 		if _, _, err := k.engine.Get(engine.Meta, rowKey(k.prefix, rowApplied)); err != nil { // reading any row detects a closed engine
 			return err
 		}
 		select {
-		case <-time.After(DeletePause):
+		case <-time.After(DeleteRetryInterval):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -44,13 +44,13 @@ func (k *Keyspace) RetryWhileDeleting(ctx context.Context, read func() error) er
 // FinishDeletes writes all outstanding tombstones of large deletes. It is for callers that use Apply without
 // Step.
 func (m *Machine) FinishDeletes() error {
-	for _, k := range slices.Concat([]*Keyspace{m.Keyspace}, m.Keyspaces(), m.Retired()) {
-		for k.HasKeys() && k.kv.Deleting() {
+	for _, k := range slices.Concat([]*Keyspace{m.Keyspace}, m.Keyspaces(), m.SoftDeleted()) {
+		for k.HasKeys() && k.kv.HasPendingDeletes() {
 			if err := k.kv.DeleteStep(maxDeletedKeys); err != nil {
 				return err
 			}
 			if k.id != DefaultKeyspace {
-				k.count(k.kv.RowBytes())
+				k.setRowBytes(k.kv.RowBytes())
 			}
 		}
 	}
@@ -60,7 +60,7 @@ func (m *Machine) FinishDeletes() error {
 // LeaseKeys returns the sorted keys of a lease. Unlike the registry, it omits keys of a large delete whose
 // tombstones are not written yet.
 func (k *Keyspace) LeaseKeys(id lease.ID) [][]byte {
-	if !k.kv.Deleting() {
+	if !k.kv.HasPendingDeletes() {
 		return k.leases.Keys(id)
 	}
 	return slices.DeleteFunc(k.leases.Keys(id), func(key []byte) bool { return !k.hasLease(key, id) })

@@ -33,22 +33,22 @@ func withLeasedKeys(t *testing.T, level Level, keys int) *testMachine {
 var deleteZ = &pb.DeleteRangeRequest{Key: []byte("z"), RangeEnd: []byte{0}}
 
 // Members of older versions would not finish such a delete.
-func TestDeletesInStepsNeedTheirLevel(t *testing.T) {
+func TestLargeDeletesRequireFeatureLevel(t *testing.T) {
 	for level, inSteps := range map[Level]bool{LargeDeletesLevel - 1: false, LargeDeletesLevel: true} {
 		m := withLeasedKeys(t, level, 3)
 		r := m.runAll(command(t, KindDeleteRange, deleteZ)).Events[0]
-		if m.KV().Deleting() != inSteps || (len(r.Deletions) == 1) != inSteps || (len(r.Events) == 3) == inSteps {
+		if m.KV().HasPendingDeletes() != inSteps || (len(r.LargeDeletes) == 1) != inSteps || (len(r.Events) == 3) == inSteps {
 			t.Errorf("at level %d, a delete is published as %+v", level, r)
 		}
 	}
 }
 
-func TestRevokesInStepsNeedTheirLevel(t *testing.T) {
+func TestLargeRevokesRequireFeatureLevel(t *testing.T) {
 	for level, inSteps := range map[Level]bool{LargeLeasesLevel - 1: false, LargeLeasesLevel: true} {
 		m := withLeasedKeys(t, level, 3)
 		m.do(KindPut, put("other", "stays"))
 		r := m.runAll(command(t, KindLeaseRevoke, &pb.LeaseRevokeRequest{ID: 1})).Events[0]
-		if m.KV().Deleting() != inSteps || (len(r.Deletions) == 1) != inSteps || (len(r.Events) == 4) == inSteps {
+		if m.KV().HasPendingDeletes() != inSteps || (len(r.LargeDeletes) == 1) != inSteps || (len(r.Events) == 4) == inSteps {
 			t.Errorf("at level %d, a revocation is published as %+v", level, r)
 		}
 		// The same ID may come back before the rows are written.
@@ -67,7 +67,7 @@ func TestRevokesInStepsNeedTheirLevel(t *testing.T) {
 // A deleted key is detached from its lease immediately. Otherwise responses would depend on how many
 // tombstones a member has written.
 func TestLeasesOfALargeDelete(t *testing.T) {
-	for _, keys := range []int{3, 2 * fewLeaseKeys} {
+	for _, keys := range []int{3, 2 * maxUncachedLeaseKeys} {
 		m := withLeasedKeys(t, NewestLevel, keys)
 		wantKeys := func(want string) {
 			t.Helper()
@@ -125,8 +125,8 @@ func TestRetryWhileDeleting(t *testing.T) {
 			if tries++; tries == 1 {
 				_, hashErr := m.Hash()
 				_, copyErr := m.CopyRevisions(0, 1, nil)
-				if !errors.Is(hashErr, mvcc.ErrDeleting) || !errors.Is(copyErr, mvcc.ErrDeleting) {
-					t.Errorf("%s: hash %v, copy %v; want %v", name, hashErr, copyErr, mvcc.ErrDeleting)
+				if !errors.Is(hashErr, mvcc.ErrDeletePending) || !errors.Is(copyErr, mvcc.ErrDeletePending) {
+					t.Errorf("%s: hash %v, copy %v; want %v", name, hashErr, copyErr, mvcc.ErrDeletePending)
 				}
 				c.meanwhile(m)
 			}

@@ -37,7 +37,7 @@ func (a *applier) leaseRevoke(body []byte) (proto.Message, error) {
 	if err := a.checkAlarms(false); err != nil {
 		return nil, err
 	}
-	if err := a.auth.CheckLeaseWrite(a.by, r.ID, a.leaseKeys); err != nil {
+	if err := a.auth.CheckLeaseWrite(a.caller, r.ID, a.leaseKeys); err != nil {
 		return nil, err
 	}
 	if err := a.revoke(lease.ID(r.ID)); err != nil {
@@ -47,25 +47,25 @@ func (a *applier) leaseRevoke(body []byte) (proto.Message, error) {
 }
 
 // callerID is a caller together with the auth revision at which its command is applied.
-type writer struct {
+type callerID struct {
 	auth.Identity
-	at uint64
+	authRevision uint64
 }
 
-func (a *applier) writer() writer { return writer{a.by, a.auth.Revision()} }
+func (a *applier) currentCaller() callerID { return callerID{a.caller, a.auth.Revision()} }
 
 const (
 	// maxUncachedLeaseKeys is the largest lease for which all keys are checked on every use.
-	fewLeaseKeys = 64
+	maxUncachedLeaseKeys = 64
 	// maxLeasePermissions is the number of callers whose check is cached for a larger lease.
-	maxLeaseCallers = 16
+	maxLeasePermissions = 16
 )
 
 // leasePermission is the cached result of checking whether a caller may write all keys of a lease.
-type leaseCaller struct {
-	writer
+type leasePermission struct {
+	callerID
 	// deniedKey is a key of the lease that the caller may not write, or empty if there is none.
-	barred string
+	deniedKey string
 }
 
 // leaseKeys returns the keys of a lease for which the caller's write permission must be checked. For a large
@@ -73,57 +73,57 @@ type leaseCaller struct {
 // keys on every use would stall the apply goroutine.
 func (a *applier) leaseKeys(id int64) [][]byte {
 	l := lease.ID(id)
-	if a.leases.KeyCount(l) <= fewLeaseKeys {
+	if a.leases.KeyCount(l) <= maxUncachedLeaseKeys {
 		return a.k.LeaseKeys(l)
 	}
-	c := leaseCaller{writer: a.writer()}
-	callers := a.k.leaseCallers[l]
+	c := leasePermission{callerID: a.currentCaller()}
+	callers := a.k.leasePermissions[l]
 	for _, o := range callers {
 		switch {
-		case o.writer != c.writer:
-		case o.barred == "":
+		case o.callerID != c.callerID:
+		case o.deniedKey == "":
 			return nil
-		case a.k.hasLease([]byte(o.barred), l):
-			return [][]byte{[]byte(o.barred)}
+		case a.k.hasLease([]byte(o.deniedKey), l):
+			return [][]byte{[]byte(o.deniedKey)}
 		}
 	}
-	var barred [][]byte
-	if key, found := a.findBarred(l); found {
-		c.barred, barred = string(key), [][]byte{key}
+	var denied [][]byte
+	if key, found := a.findDeniedKey(l); found {
+		c.deniedKey, denied = string(key), [][]byte{key}
 	}
-	callers = slices.DeleteFunc(callers, func(o leaseCaller) bool { return o.writer == c.writer || o.at != c.at })
-	if len(callers) == maxLeaseCallers {
+	callers = slices.DeleteFunc(callers, func(o leasePermission) bool { return o.callerID == c.callerID || o.authRevision != c.authRevision })
+	if len(callers) == maxLeasePermissions {
 		callers = slices.Delete(callers, 0, 1)
 	}
-	if a.k.leaseCallers == nil {
-		a.k.leaseCallers = map[lease.ID][]leaseCaller{}
+	if a.k.leasePermissions == nil {
+		a.k.leasePermissions = map[lease.ID][]leasePermission{}
 	}
-	a.k.leaseCallers[l] = append(callers, c)
-	return barred
+	a.k.leasePermissions[l] = append(callers, c)
+	return denied
 }
 
 // findDeniedKey returns a key of the lease that the caller may not write. It scans either the lease's keys or
 // the ranges that the caller may not write, whichever is faster.
-func (a *applier) findBarred(id lease.ID) (key []byte, found bool) {
-	barred, others := a.auth.Unwritable(a.by), int64(0)
-	for from, to := range barred {
-		others += a.w.Count(from, to)
+func (a *applier) findDeniedKey(id lease.ID) (key []byte, found bool) {
+	denied, deniedCount := a.auth.Unwritable(a.caller), int64(0)
+	for from, to := range denied {
+		deniedCount += a.w.Count(from, to)
 	}
-	if others == 0 {
+	if deniedCount == 0 {
 		return nil, false
 	}
-	if !a.w.IsSearchFaster(others, a.leases.KeyCount(id)) {
-		return a.leases.Find(id, func(key []byte) bool { return a.auth.CheckWrite(a.by, key, nil) != nil && a.k.hasLease(key, id) })
+	if !a.w.IsScanFaster(deniedCount, a.leases.KeyCount(id)) {
+		return a.leases.Find(id, func(key []byte) bool { return a.auth.CheckWrite(a.caller, key, nil) != nil && a.k.hasLease(key, id) })
 	}
-	return a.w.FindLeased(barred, int64(id))
+	return a.w.FindLeased(denied, int64(id))
 }
 
 // updateLeasePermissions updates the cached permission checks of a lease for a newly attached key.
-func (a *applier) noteLeaseKey(id lease.ID, key []byte) {
-	callers := a.k.leaseCallers[id]
+func (a *applier) updateLeasePermissions(id lease.ID, key []byte) {
+	callers := a.k.leasePermissions[id]
 	for i := range callers {
-		if c := &callers[i]; c.barred == "" && a.auth.CheckWrite(c.Identity, key, nil) != nil {
-			c.barred = string(key)
+		if c := &callers[i]; c.deniedKey == "" && a.auth.CheckWrite(c.Identity, key, nil) != nil {
+			c.deniedKey = string(key)
 		}
 	}
 }
@@ -153,12 +153,12 @@ func (a *applier) leaseExpire(body []byte) (proto.Message, error) {
 // revoke removes a lease and deletes its keys in one revision. The keys are deleted in sorted order, so that
 // every member writes the same rows.
 func (a *applier) revoke(id lease.ID) error {
-	delete(a.k.leaseCallers, id)
+	delete(a.k.leasePermissions, id)
 	revoked, err := a.leases.Revoke(a.batch, id)
 	if err != nil {
 		return err
 	}
-	c := a.begin()
+	c := a.beginWrite()
 	c.dirty = c.w.DeleteLeased(int64(id), revoked, a.k.Level() >= LargeLeasesLevel) > 0
 	c.end()
 	return nil

@@ -35,7 +35,7 @@ const (
 	// continue when the name of a deleted keyspace is reused, and KeyspaceSettings.HistorySeconds.
 	HostingLevel Level = 6
 	// SoftDeleteLevel adds soft-deleted keyspaces.
-	RetiringLevel Level = 7
+	SoftDeleteLevel Level = 7
 	// LargeDeletesLevel adds range deletes whose tombstones are written in the background; see package mvcc.
 	LargeDeletesLevel Level = 8
 	// LargeLeasesLevel extends large deletes to the keys of a revoked lease.
@@ -90,7 +90,7 @@ func decodeRaiseLevel(data []byte) (to Level, members []uint64, err error) {
 	return to, members, d.end()
 }
 
-func (c *cluster) usedLevel() Level { return max(c.level, FirstLevel) }
+func (c *cluster) featureLevel() Level { return max(c.level, FirstLevel) }
 
 func (c *cluster) withLevel(to Level) *cluster {
 	next := *c
@@ -109,7 +109,7 @@ func (a *applier) raiseLevel(body []byte) (proto.Message, error) {
 	if !slices.EqualFunc(a.cluster.members, members, func(m Member, id uint64) bool { return m.ID == id }) {
 		return nil, ErrMembersChanged
 	}
-	if to > a.cluster.usedLevel() {
+	if to > a.cluster.featureLevel() {
 		a.cluster = a.cluster.withLevel(to)
 		putLevel(a.batch, a.prefix, to)
 	}

@@ -24,17 +24,17 @@ type Options struct {
 	Tokens *auth.Tokens
 	// FirstGroupMachine returns the machine of the first Raft group, which stores member names and URLs, the
 	// cluster version and the feature level. It is nil for the first group itself.
-	Home func() *Machine
+	FirstGroupMachine func() *Machine
 	// Leases is notified of lease grants, renewals and revocations. It may be nil.
 	Leases lease.Observer
 	// Checkpoint is an optional index checkpoint from WriteCheckpoint, possibly of an earlier state. Only
 	// Open reads it. If OnCheckpoint is set, Open calls it with the reason why the checkpoint is unusable, or
 	// with nil if it was used.
-	Image   io.Reader
-	OnImage func(error)
+	Checkpoint   io.Reader
+	OnCheckpoint func(error)
 	// ReadBudgetBytes is approximately how much the commands of one batch may read for their responses.
 	// Further reads are returned in Result.Deferred. The default is defaultReadBudgetBytes.
-	MaxAnswersBytes int
+	ReadBudgetBytes int
 	// MaxDeletedKeys is approximately how many tombstones one batch writes for the range deletes and lease
 	// revocations of a keyspace. Step writes the tombstones of further deletes. Responses do not depend on
 	// this limit. The default is maxDeletedKeys.
@@ -42,7 +42,7 @@ type Options struct {
 }
 
 // SweepStats counts finished compactions and the rows that they removed.
-type Swept struct {
+type SweepStats struct {
 	Sweeps, Rows uint64
 }
 
@@ -52,19 +52,19 @@ type Swept struct {
 type Machine struct {
 	// Keyspace is the default keyspace.
 	*Keyspace
-	o Options
+	opts Options
 
 	// defragmenting serializes calls of Defragment.
 	defragmenting sync.Mutex
-	sweeping      sweeping
+	compacting    compactionSignal
 	// catalog is the readers' view of the non-default keyspaces.
-	catalog     catalog
-	displacedAt atomic.Uint64
+	catalog        catalog
+	placementFence atomic.Uint64
 	// lowestRev is the immutable value of LowestRev.
 	lowestRev int64
 	// catalogIndex is the value of CatalogIndex. publishedLastID is the readers' copy of lastID.
-	catalogAt atomic.Uint64
-	newest    atomic.Uint32
+	catalogIndex    atomic.Uint64
+	publishedLastID atomic.Uint32
 	// isPurging is set while purgeQueue is not empty.
 	isPurging atomic.Bool
 
@@ -72,22 +72,22 @@ type Machine struct {
 	//
 	// byID holds the non-default keyspaces, importing those of them with an import in progress, and
 	// softDeleted those that can be undeleted. lastID is the last allocated keyspace ID.
-	byID    map[KeyspaceID]*Keyspace
-	retired map[KeyspaceID]*Keyspace
-	filling map[KeyspaceID]*filling
-	lastID  KeyspaceID
+	byID        map[KeyspaceID]*Keyspace
+	softDeleted map[KeyspaceID]*Keyspace
+	importing   map[KeyspaceID]*importer
+	lastID      KeyspaceID
 	// purgeQueue lists the deleted keyspaces that still have rows, and purging is the progress on the first
 	// of them. workQueue lists the keyspaces of byID with unfinished compactions or large deletes. sweepStats
 	// sums up their compactions.
-	gone      []KeyspaceID
-	purging   purge
-	unsettled []*Keyspace
-	swept     Swept
+	purgeQueue []KeyspaceID
+	purging    purgeProgress
+	workQueue  []*Keyspace
+	sweepStats SweepStats
 
 	// batch, batchState and applier are reused by each Apply call.
-	batch   *engine.Batch
-	step    step
-	applier applier
+	batch      *engine.Batch
+	batchState batchState
+	applier    applier
 	// failed is the engine error that interrupted a batch. The in-memory state may be partly updated, so
 	// nothing more may be applied.
 	failed error
@@ -95,23 +95,23 @@ type Machine struct {
 	// keyspace's may.
 	skipPrevValues func(KeyspaceID) bool
 	// checkpointIndex is the value of CheckpointIndex.
-	imaged uint64
+	checkpointIndex uint64
 }
 
 // Open loads the state of a Raft group from its engine. An empty engine yields a machine with applied index 0
 // and no members.
 func Open(o Options) (*Machine, error) {
-	s, err := load(o.Engine, o.Group.Prefix())
+	s, err := loadState(o.Engine, o.Group.Prefix())
 	if err != nil {
 		return nil, err
 	}
-	kv, imaged, err := openKeys(o, s)
+	kv, checkpointIndex, err := openKeys(o, s)
 	if err != nil {
 		return nil, err
 	}
-	o.Image, o.OnImage = nil, nil
-	if o.MaxAnswersBytes <= 0 {
-		o.MaxAnswersBytes = maxAnswersBytes
+	o.Checkpoint, o.OnCheckpoint = nil, nil
+	if o.ReadBudgetBytes <= 0 {
+		o.ReadBudgetBytes = defaultReadBudgetBytes
 	}
 	if o.MaxDeletedKeys <= 0 {
 		o.MaxDeletedKeys = maxDeletedKeys
@@ -119,14 +119,14 @@ func Open(o Options) (*Machine, error) {
 	if o.Tokens == nil {
 		o.Tokens = auth.NewTokens(auth.DefaultTokenTTL, time.Now)
 	}
-	g := &shared{engine: o.Engine, group: o.Group, home: o.Home}
+	g := &groupState{engine: o.Engine, group: o.Group, firstGroup: o.FirstGroupMachine}
 	g.published.Store(&published{index: s.index, term: s.term, cluster: &s.cluster})
 	k, err := openKeyspace(o, g, DefaultKeyspace, s, kv, nil)
 	if err != nil {
 		return nil, err
 	}
 	k.tokens = o.Tokens
-	m := &Machine{Keyspace: k, o: o, batch: engine.NewBatch(), imaged: imaged}
+	m := &Machine{Keyspace: k, opts: o, batch: engine.NewBatch(), checkpointIndex: checkpointIndex}
 	if m.lowestRev, err = readLowestRev(o.Engine, o.Group.Prefix()); err != nil {
 		return nil, err
 	}
@@ -135,58 +135,58 @@ func Open(o Options) (*Machine, error) {
 
 // openCatalog opens the non-default keyspaces.
 func (m *Machine) openCatalog(rows *catalogRows) error {
-	m.byID, m.filling, m.catalog.names = map[KeyspaceID]*Keyspace{}, map[KeyspaceID]*filling{}, map[string]*Keyspace{}
+	m.byID, m.importing, m.catalog.names = map[KeyspaceID]*Keyspace{}, map[KeyspaceID]*importer{}, map[string]*Keyspace{}
 	m.catalog.ids, m.catalog.origins = map[KeyspaceID]*Keyspace{}, map[KeyspaceID]*Keyspace{}
-	m.retired = map[KeyspaceID]*Keyspace{}
-	m.lastID, m.gone, m.catalog.former = rows.last, rows.gone, rows.former
-	for _, f := range rows.former {
-		m.catalog.lastDeletion = max(m.catalog.lastDeletion, f.deletedAt)
+	m.softDeleted = map[KeyspaceID]*Keyspace{}
+	m.lastID, m.purgeQueue, m.catalog.deletedNames = rows.lastID, rows.purgeQueue, rows.deletedNames
+	for _, f := range rows.deletedNames {
+		m.catalog.lastDeletion = max(m.catalog.lastDeletion, f.deleteIndex)
 	}
-	m.isPurging.Store(len(m.gone) > 0)
-	m.displacedAt.Store(rows.displacedAt)
-	m.catalogAt.Store(m.published.Load().index)
-	m.newest.Store(uint32(rows.last))
+	m.isPurging.Store(len(m.purgeQueue) > 0)
+	m.placementFence.Store(rows.placementFence)
+	m.catalogIndex.Store(m.published.Load().index)
+	m.publishedLastID.Store(uint32(rows.lastID))
 	for _, i := range rows.infos {
-		k, err := m.openOther(i)
+		k, err := m.openFromCatalog(i)
 		if err != nil {
 			return fmt.Errorf("open keyspace %q: %w", i.Name, err)
 		}
 		if i.DeletedAt != 0 {
-			k.gone.Store(true)
-			m.retired[i.ID] = k
+			k.deleted.Store(true)
+			m.softDeleted[i.ID] = k
 			continue
 		}
 		m.byID[i.ID] = k
 		m.catalog.put(k)
 	}
-	m.catalog.retired = maps.Clone(m.retired)
+	m.catalog.softDeleted = maps.Clone(m.softDeleted)
 	return nil
 }
 
 // publishCatalog makes the batch's catalog changes visible to readers.
-func (m *Machine) publishCatalog(s *step) {
-	if len(s.created)+len(s.deleted)+len(s.retired)+len(s.purged) == 0 {
+func (m *Machine) publishCatalog(s *batchState) {
+	if len(s.created)+len(s.deleted)+len(s.softDeleted)+len(s.purged) == 0 {
 		return
 	}
-	m.catalogAt.Store(s.index)
+	m.catalogIndex.Store(s.index)
 	for _, k := range s.created {
 		// Do not publish a keyspace that this batch undeleted and then deleted again. A reader could propose
 		// PlaceKeyspace with the index of the deletion, and the keyspace's group would accept it.
-		if k.backAt == 0 || m.byID[k.id] == k {
+		if k.undeleteIndex == 0 || m.byID[k.id] == k {
 			m.catalog.put(k)
 		}
 	}
-	m.catalog.setRetired(m.retired)
-	for _, k := range slices.Concat(s.deleted, s.retired) {
-		k.gone.Store(true)
+	m.catalog.setSoftDeleted(m.softDeleted)
+	for _, k := range slices.Concat(s.deleted, s.softDeleted) {
+		k.deleted.Store(true)
 		m.catalog.remove(k)
 	}
 	for _, k := range slices.Concat(s.deleted, s.purged) {
-		k.count(0)
-		m.gone = append(m.gone, k.id)
+		k.setRowBytes(0)
+		m.purgeQueue = append(m.purgeQueue, k.id)
 		m.isPurging.Store(true)
 	}
-	m.newest.Store(uint32(m.lastID))
+	m.publishedLastID.Store(uint32(m.lastID))
 }
 
 // Bootstrap durably writes the initial state of a new cluster to an empty engine: the members, and
@@ -195,11 +195,11 @@ func (m *Machine) Bootstrap(clusterID uint64, members []Member) error {
 	if m.published.Load().index != 0 {
 		return ErrNotEmpty
 	}
-	c, err := found(m.engine, m.group, m.kv.Rev(), clusterID, members)
+	c, err := writeInitialState(m.engine, m.group, m.kv.Rev(), clusterID, members)
 	if err != nil {
 		return err
 	}
-	m.published.Store(&published{index: First.Index, term: First.Term, cluster: c})
+	m.published.Store(&published{index: BootstrapEntry.Index, term: BootstrapEntry.Term, cluster: c})
 	return nil
 }
 
@@ -208,7 +208,7 @@ func (m *Machine) Bootstrap(clusterID uint64, members []Member) error {
 func (m *Machine) SkipPrevValues(skip func(KeyspaceID) bool) { m.skipPrevValues = skip }
 
 // Options returns the options that the machine was opened with.
-func (m *Machine) Options() Options { return m.o }
+func (m *Machine) Options() Options { return m.opts }
 
 // FlushCostBytes estimates how much Flush would write in addition to the batches applied since the last
 // flush.

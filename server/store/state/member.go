@@ -88,8 +88,8 @@ func (c ConfState) Clone() ConfState {
 //
 // The limit is MaxLearners in two's complement. Only version 2 has it.
 const (
-	changeVersion  = 1
-	limitedVersion = 2
+	changeVersion          = 1
+	changeWithLimitVersion = 2
 )
 
 // Encode encodes the change for the Raft log.
@@ -97,16 +97,16 @@ func (c MemberChange) Encode() []byte {
 	if c.MaxLearners == 0 {
 		return appendMember([]byte{changeVersion, byte(c.Kind)}, c.Member)
 	}
-	b := appendMember([]byte{limitedVersion, byte(c.Kind)}, c.Member)
+	b := appendMember([]byte{changeWithLimitVersion, byte(c.Kind)}, c.Member)
 	return binary.BigEndian.AppendUint32(b, uint32(c.MaxLearners))
 }
 
 // DecodeMemberChange is the inverse of Encode. Errors wrap ErrFormat.
 func DecodeMemberChange(data []byte) (MemberChange, error) {
 	d := decoder{b: data}
-	limited := len(data) > 0 && data[0] == limitedVersion
+	limited := len(data) > 0 && data[0] == changeWithLimitVersion
 	if limited {
-		d.version(limitedVersion)
+		d.version(changeWithLimitVersion)
 	} else {
 		d.version(changeVersion)
 	}

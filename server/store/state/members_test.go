@@ -128,7 +128,7 @@ func TestMembershipRules(t *testing.T) {
 	}
 }
 
-func TestMembershipLife(t *testing.T) {
+func TestMembershipLifecycle(t *testing.T) {
 	dir := t.TempDir()
 	m := openMachine(t, memory.Opener{}, dir)
 	m.bootstrap()

@@ -17,9 +17,9 @@ import (
 
 // MissedKeyspaces returns the keyspaces of another Raft group that are missing from the catalog of m, the
 // first group. It omits unfinished imports.
-func (m *Machine) Missed(in *Machine) (missed []*Keyspace) {
-	for _, k := range slices.Concat(in.Keyspaces(), in.Retired()) {
-		if k.id > m.lastID && m.retired[k.id] == nil && !k.Info().Filling {
+func (m *Machine) MissedKeyspaces(other *Machine) (missed []*Keyspace) {
+	for _, k := range slices.Concat(other.Keyspaces(), other.SoftDeleted()) {
+		if k.id > m.lastID && m.softDeleted[k.id] == nil && !k.Info().Importing {
 			missed = append(missed, k)
 		}
 	}
@@ -28,13 +28,13 @@ func (m *Machine) Missed(in *Machine) (missed []*Keyspace) {
 
 // MissedUndeletes returns the keyspaces that are soft-deleted in m, the first group, but that another Raft
 // group has since undeleted. Some of them may have been deleted again.
-func (m *Machine) MissedRevivals(in *Machine) (missed []*Keyspace) {
-	if at, _ := m.Applied(); in.DisplacedAt() <= at { // the other group is not ahead, so it may just have missed the deletion
+func (m *Machine) MissedUndeletes(other *Machine) (missed []*Keyspace) {
+	if at, _ := m.Applied(); other.PlacementFence() <= at { // the other group is not ahead, so it may just have missed the deletion
 		return nil
 	}
-	for _, k := range m.Retired() {
-		again := in.retired[k.id]
-		if in.byID[k.id] != nil || again != nil && again.Info().DeletedAt > k.Info().DeletedAt {
+	for _, k := range m.SoftDeleted() {
+		again := other.softDeleted[k.id]
+		if other.byID[k.id] != nil || again != nil && again.Info().DeletedAt > k.Info().DeletedAt {
 			missed = append(missed, k)
 		}
 	}
@@ -47,23 +47,23 @@ func (m *Machine) MissedRevivals(in *Machine) (missed []*Keyspace) {
 //
 // A crash in between is harmless if the next start calls ReconcileGroups again. It must not run concurrently
 // with any other method.
-func (m *Machine) GoOnWith(others []*Machine, now time.Time) error {
+func (m *Machine) ReconcileGroups(others []*Machine, now time.Time) error {
 	for _, o := range others {
-		for _, k := range m.MissedRevivals(o) {
-			if err := m.redateDeletion(k, now); err != nil {
+		for _, k := range m.MissedUndeletes(o) {
+			if err := m.restartRetention(k, now); err != nil {
 				return err
 			}
 		}
 	}
-	if err := m.applyMissed(m.missedOpenings(others)); err != nil {
+	if err := m.applyLocally(m.missedImportCompletions(others)); err != nil {
 		return fmt.Errorf("open a keyspace whose import is complete in its Raft group: %w", err)
 	}
-	if err := m.applyMissed(m.missedDeletions(others)); err != nil {
+	if err := m.applyLocally(m.missedDeletions(others)); err != nil {
 		return fmt.Errorf("delete a keyspace that its Raft group has already deleted: %w", err)
 	}
-	retirements, err := m.retireMissed(others, now)
+	softDeletes, err := m.softDeleteMissed(others, now)
 	if err == nil {
-		err = m.applyMissed(retirements)
+		err = m.applyLocally(softDeletes)
 	}
 	if err != nil {
 		return fmt.Errorf("soft-delete a keyspace that is missing from the first Raft group: %w", err)
@@ -77,7 +77,7 @@ func (m *Machine) GoOnWith(others []*Machine, now time.Time) error {
 	}
 	index, _ := m.Applied()
 	for _, o := range others {
-		if err := o.followFrom(index); err != nil {
+		if err := o.lowerPlacementFence(index); err != nil {
 			return err
 		}
 	}
@@ -87,7 +87,7 @@ func (m *Machine) GoOnWith(others []*Machine, now time.Time) error {
 // restartRetention restarts the retention period of a soft-deleted keyspace. It writes the catalog row
 // directly: no command does this, and undeleting and deleting again would fail if another keyspace has taken
 // the name.
-func (m *Machine) redateDeletion(k *Keyspace, now time.Time) error {
+func (m *Machine) restartRetention(k *Keyspace, now time.Time) error {
 	i := *k.Info()
 	i.DeletedAt = max(i.DeletedAt, now.UnixMilli())
 	b := engine.NewBatch()
@@ -100,13 +100,13 @@ func (m *Machine) redateDeletion(k *Keyspace, now time.Time) error {
 }
 
 // applyLocally applies commands as if the first group had committed them.
-func (m *Machine) applyMissed(commands []Command) error {
+func (m *Machine) applyLocally(commands []Command) error {
 	if len(commands) == 0 {
 		return nil
 	}
 	index, term := m.Applied()
 	for i := range commands {
-		commands[i].By = auth.Identity{User: "root", Revision: m.Auth().Revision()}
+		commands[i].Caller = auth.Identity{User: "root", Revision: m.Auth().Revision()}
 	}
 	out, err := m.Apply([]Entry{{Index: index + 1, Term: term, Commands: commands}})
 	if err != nil {
@@ -123,23 +123,23 @@ func (m *Machine) applyMissed(commands []Command) error {
 // missedImportCompletions returns the commands that finish imports and moves whose last step the first group
 // missed. Without them, the first group would abort the new keyspace, which may be the only copy by now. A
 // keyspace is complete once its own group has opened it.
-func (m *Machine) missedOpenings(others []*Machine) (commands []Command) {
+func (m *Machine) missedImportCompletions(others []*Machine) (commands []Command) {
 	for _, k := range m.Keyspaces() {
-		i, in := k.Info(), m.groupOf(k, others)
-		if in == nil || in.FindID(k.id) == nil || in.FindID(k.id).Info().Filling {
+		i, targetGroup := k.Info(), m.groupOf(k, others)
+		if targetGroup == nil || targetGroup.FindID(k.id) == nil || targetGroup.FindID(k.id).Info().Importing {
 			continue
 		}
-		switch source := m.byID[i.From]; {
-		case i.From == 0 && i.Filling:
-			commands = append(commands, OpenKeyspace(k.id))
+		switch source := m.byID[i.Replaces]; {
+		case i.Replaces == 0 && i.Importing:
+			commands = append(commands, FinishImport(k.id))
 		case source != nil && source != k: // k is the target of a move or a restore
-			from := m.groupOf(source, others)
-			if from == nil || from == m && in == m || from.wentOnWith(source.id, in.FindID(k.id)) {
+			sourceGroup := m.groupOf(source, others)
+			if sourceGroup == nil || sourceGroup == m && targetGroup == m || sourceGroup.sourceResumed(source.id, targetGroup.FindID(k.id)) {
 				continue
 			}
-			_, seen := from.Applied()
-			_, now := in.Applied()
-			commands = append(commands, SwitchKeyspace(k.id, TermBase(seen+source.Info().TermBase, now)))
+			_, sourceTerm := sourceGroup.Applied()
+			_, targetTerm := targetGroup.Applied()
+			commands = append(commands, SwitchKeyspace(k.id, TermBase(sourceTerm+source.Info().TermBase, targetTerm)))
 		}
 	}
 	return commands
@@ -161,12 +161,12 @@ func (m *Machine) groupOf(k *Keyspace, others []*Machine) *Machine {
 
 // sourceResumed reports whether the source keyspace id was used again after target was opened to replace it,
 // which means that the move or restore was aborted.
-func (m *Machine) wentOnWith(id KeyspaceID, target *Keyspace) bool {
+func (m *Machine) sourceResumed(id KeyspaceID, target *Keyspace) bool {
 	source := m.FindID(id)
 	switch {
 	case source == nil:
-		return m.FindRetired(id) != nil // otherwise it was deleted because target replaced it
-	case source.Info().Frozen == target.id:
+		return m.FindSoftDeleted(id) != nil // otherwise it was deleted because target replaced it
+	case source.Info().FrozenFor == target.id:
 		return false
 	case target.group == m.group: // the freeze came earlier in the same Raft log, so it has been lifted
 		return true
@@ -181,17 +181,17 @@ func (m *Machine) wentOnWith(id KeyspaceID, target *Keyspace) bool {
 // placed, which has no data.
 func (m *Machine) missedDeletions(others []*Machine) (commands []Command) {
 	at, _ := m.Applied()
-	for _, k := range slices.Concat(m.Keyspaces(), m.Retired()) {
+	for _, k := range slices.Concat(m.Keyspaces(), m.SoftDeleted()) {
 		o := m.groupOf(k, others)
-		if o == nil || o == m || o.byID[k.id] != nil || o.retired[k.id] != nil ||
-			o.DisplacedAt() <= at && !slices.Contains(o.gone, k.id) {
+		if o == nil || o == m || o.byID[k.id] != nil || o.softDeleted[k.id] != nil ||
+			o.PlacementFence() <= at && !slices.Contains(o.purgeQueue, k.id) {
 			continue
 		}
 		switch i := k.Info(); {
-		case m.retired[k.id] != nil:
+		case m.softDeleted[k.id] != nil:
 			commands = append(commands, PurgeKeyspace(i))
-		case i.Filling || i.From != 0:
-			commands = append(commands, AbandonKeyspace(k.id))
+		case i.Importing || i.Replaces != 0:
+			commands = append(commands, AbortImport(k.id))
 		default:
 			commands = append(commands, DeleteKeyspace(k.id))
 		}
@@ -201,31 +201,31 @@ func (m *Machine) missedDeletions(others []*Machine) (commands []Command) {
 
 // softDeleteMissed adds the missed keyspaces to the first group, and returns the commands that soft-delete
 // them.
-func (m *Machine) retireMissed(others []*Machine, now time.Time) (commands []Command, err error) {
+func (m *Machine) softDeleteMissed(others []*Machine, now time.Time) (commands []Command, err error) {
 	var missed []*Keyspace
 	for _, o := range others {
-		missed = append(missed, m.Missed(o)...)
+		missed = append(missed, m.MissedKeyspaces(o)...)
 	}
 	// Delete in ID order, so that the newest keyspace with a name is its last owner and can be undeleted
 	// under that name.
 	slices.SortFunc(missed, func(a, b *Keyspace) int { return cmp.Compare(a.id, b.id) })
 	for _, k := range missed {
-		here, err := m.openOther(KeyspaceInfo{ID: k.id, Name: k.Info().Name, Group: k.group})
+		entry, err := m.openFromCatalog(KeyspaceInfo{ID: k.id, Name: k.Info().Name, Group: k.group})
 		if err != nil {
 			return nil, err
 		}
-		m.byID[k.id] = here // never published to readers
-		commands = append(commands, RetireKeyspace(k.id, k.kv.Rev(), now))
+		m.byID[k.id] = entry // never published to readers
+		commands = append(commands, SoftDeleteKeyspace(k.id, k.kv.Rev(), now))
 	}
 	return commands, nil
 }
 
 // highestID returns the highest keyspace ID that the group knows or still has rows for.
 func (m *Machine) highestID() (highest KeyspaceID) {
-	for _, k := range slices.Concat(m.Keyspaces(), m.Retired()) {
+	for _, k := range slices.Concat(m.Keyspaces(), m.SoftDeleted()) {
 		highest = max(highest, k.id)
 	}
-	for _, id := range m.gone {
+	for _, id := range m.purgeQueue {
 		highest = max(highest, id)
 	}
 	return highest
@@ -237,25 +237,25 @@ func (m *Machine) skipIDs(last KeyspaceID) error {
 		return nil
 	}
 	b := engine.NewBatch()
-	putKeyspaceLast(b, m.prefix, last)
+	putLastKeyspaceID(b, m.prefix, last)
 	if err := m.engine.Apply(b); err != nil {
 		return fmt.Errorf("reserve the keyspace IDs used by other Raft groups: %w", err)
 	}
 	m.lastID = last
-	m.newest.Store(uint32(last))
+	m.publishedLastID.Store(uint32(last))
 	return nil
 }
 
 // lowerPlacementFence makes the group accept placements again after the first group has fallen back to index.
-func (m *Machine) followFrom(index uint64) error {
-	if m.displacedAt.Load() <= index {
+func (m *Machine) lowerPlacementFence(index uint64) error {
+	if m.placementFence.Load() <= index {
 		return nil
 	}
 	b := engine.NewBatch()
-	putDisplacedAt(b, m.prefix, index)
+	putPlacementFence(b, m.prefix, index)
 	if err := m.engine.Apply(b); err != nil {
 		return fmt.Errorf("reset the placement fence to index %d of the first Raft group: %w", index, err)
 	}
-	m.displacedAt.Store(index)
+	m.placementFence.Store(index)
 	return nil
 }

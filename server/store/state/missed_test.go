@@ -9,44 +9,44 @@ import (
 )
 
 // survivor holds the Raft groups of a member from which a new cluster is forced.
-type alone struct {
+type survivor struct {
 	*testMachine
 	others []*testMachine
 }
 
-func newAlone(t *testing.T) *alone {
+func newSurvivor(t *testing.T) *survivor {
 	t.Helper()
-	a := &alone{testMachine: openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: FirstGroup})}
+	a := &survivor{testMachine: openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: FirstGroup})}
 	a.bootstrap()
 	a.must(RaiseLevel(NewestLevel, []uint64{10, 20, 30}))
 	for g := GroupID(2); g <= 3; g++ {
 		a.must(AddGroup(g))
-		o := openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: g, Home: func() *Machine { return a.Machine }})
+		o := openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: g, FirstGroupMachine: func() *Machine { return a.Machine }})
 		o.bootstrap()
 		a.others = append(a.others, o)
 	}
 	return a
 }
 
-func (a *alone) goOn() {
+func (a *survivor) forceNewCluster() {
 	a.t.Helper()
 	var others []*Machine
 	for _, o := range a.others {
 		others = append(others, o.Machine)
 	}
-	if err := a.GoOnWith(others, deletedAt); err != nil {
+	if err := a.ReconcileGroups(others, deletedAt); err != nil {
 		a.t.Fatal(err)
 	}
 }
 
 // make creates a keyspace with some keys in a group.
-func (a *alone) make(name string, in *testMachine, filling bool) KeyspaceID {
+func (a *survivor) make(name string, in *testMachine, importing bool) KeyspaceID {
 	a.t.Helper()
-	a.must(CreateKeyspaceIn(in.group, name, KeyspaceSettings{}, filling))
+	a.must(CreateKeyspaceIn(in.group, name, KeyspaceSettings{}, importing))
 	k := a.Find(name)
 	in.must(PlaceKeyspace(1, k.Info()))
-	if filling {
-		in.must(OpenKeyspace(k.id))
+	if importing {
+		in.must(FinishImport(k.id))
 	}
 	in.mustPut(k.id)
 	return k.id
@@ -54,18 +54,18 @@ func (a *alone) make(name string, in *testMachine, filling bool) KeyspaceID {
 
 func (m *testMachine) mustPut(id KeyspaceID) {
 	m.t.Helper()
-	if r := m.in(id, KindPut, put("k", "v")); r.Err != nil {
+	if r := m.runIn(id, KindPut, put("k", "v")); r.Err != nil {
 		m.t.Fatal(r.Err)
 	}
 }
 
 // A keyspace is kept if the first group missed only the last step of its import or move.
-func TestGoOnWithACompleteKeyspace(t *testing.T) {
+func TestReconcileKeepsCompleteKeyspace(t *testing.T) {
 	t.Parallel()
-	a := newAlone(t)
+	a := newSurvivor(t)
 	imported := a.make("imported", a.others[0], true)
-	a.goOn()
-	if k := a.FindID(imported); k == nil || k.Info().Filling {
+	a.forceNewCluster()
+	if k := a.FindID(imported); k == nil || k.Info().Importing {
 		t.Errorf("the first group still takes it for an import: %+v", k)
 	}
 	for name, c := range map[string]struct {
@@ -73,7 +73,7 @@ func TestGoOnWithACompleteKeyspace(t *testing.T) {
 		replaced bool
 	}{
 		"frozen":          {func(KeyspaceID, KeyspaceID) {}, true},
-		"already-deleted": {func(source, _ KeyspaceID) { a.others[0].must(DisplaceKeyspace(1, source)) }, true},
+		"already-deleted": {func(source, _ KeyspaceID) { a.others[0].must(RemovePlacement(1, source)) }, true},
 		"given-up": {func(source, target KeyspaceID) {
 			a.others[0].must(FreezeKeyspace(source, target, false))
 			a.others[0].mustPut(source)
@@ -84,79 +84,79 @@ func TestGoOnWithACompleteKeyspace(t *testing.T) {
 		m.begin(3)
 		m.copyAll()
 		c.after(source, m.target)
-		a.goOn()
+		a.forceNewCluster()
 		want := source
 		if c.replaced {
 			want = m.target
 		}
-		if k := a.Find(name); k == nil || k.id != want || k.Info().From != 0 || k.Info().Filling {
+		if k := a.Find(name); k == nil || k.id != want || k.Info().Replaces != 0 || k.Info().Importing {
 			t.Errorf("%s: the first group has %+v, want the ID %d", name, k.Info(), want)
 		}
 	}
 }
 
 // A first group that missed a deletion must not place the keyspace again in the group that purges it.
-func TestGoOnWithoutADeletedKeyspace(t *testing.T) {
+func TestReconcileDropsDeletedKeyspace(t *testing.T) {
 	t.Parallel()
-	testGoOnWithoutADeletedKeyspace(t, func(*testMachine) {})
-	testGoOnWithoutADeletedKeyspace(t, (*testMachine).settle) // the group has removed all rows
+	testReconcileDropsDeletedKeyspace(t, func(*testMachine) {})
+	testReconcileDropsDeletedKeyspace(t, (*testMachine).settle) // the group has removed all rows
 }
 
-func testGoOnWithoutADeletedKeyspace(t *testing.T, remove func(*testMachine)) {
+func testReconcileDropsDeletedKeyspace(t *testing.T, remove func(*testMachine)) {
 	t.Helper()
-	a := newAlone(t)
+	a := newSurvivor(t)
 	in := a.others[0]
 	live, retired, unfinished := a.make("live", in, false), a.make("retired", in, false), a.make("unfinished", in, true)
-	a.must(RetireKeyspace(retired, 5, deletedAt))
+	a.must(SoftDeleteKeyspace(retired, 5, deletedAt))
 	for _, id := range []KeyspaceID{live, retired, unfinished} {
-		in.must(DisplaceKeyspace(900, id))
+		in.must(RemovePlacement(900, id))
 	}
 	remove(in)
-	a.goOn()
+	a.forceNewCluster()
 	for _, id := range []KeyspaceID{live, retired, unfinished} {
 		if !a.Deleted(id) {
-			t.Errorf("keyspace %d is placed again: %+v, %+v", id, a.FindID(id), a.FindRetired(id))
+			t.Errorf("keyspace %d is placed again: %+v, %+v", id, a.FindID(id), a.FindSoftDeleted(id))
 		}
 	}
-	if at := in.DisplacedAt(); at >= 900 {
+	if at := in.PlacementFence(); at >= 900 {
 		t.Errorf("the group takes no keyspace before index %d", at)
 	}
 }
 
 // Of two missed keyspaces with the same name, the newer one can be undeleted under that name, because its
 // clients have seen the latest revisions.
-func TestTheNewestMissedKeyspaceComesBack(t *testing.T) {
+func TestNewestMissedKeyspaceCanBeUndeleted(t *testing.T) {
 	t.Parallel()
-	a := newAlone(t)
+	a := newSurvivor(t)
 	for i, in := range a.others { // the first of the groups has the newest keyspace
 		id := KeyspaceID(engine.FirstKeyspace) + KeyspaceID(20-i)
 		in.must(PlaceKeyspace(1, &KeyspaceInfo{ID: id, Name: "one"}))
 	}
-	a.goOn()
-	a.must(ReviveKeyspace(KeyspaceID(engine.FirstKeyspace)+20, "one"))
+	a.forceNewCluster()
+	a.must(UndeleteKeyspace(KeyspaceID(engine.FirstKeyspace)+20, "one"))
 }
 
 // If the first group missed an undelete, the keyspace's retention period restarts.
-func TestGoOnWithARevivedKeyspace(t *testing.T) {
+func TestReconcileAfterMissedUndelete(t *testing.T) {
 	t.Parallel()
-	a := newAlone(t)
+	a := newSurvivor(t)
 	in, earlier := a.others[0], deletedAt.Add(-time.Second/2)
 	ids := map[string]KeyspaceID{}
 	for _, name := range []string{"back", "deleted-again", "deleted"} {
 		ids[name] = a.make(name, in, false)
 	}
 	for _, id := range ids {
-		a.must(RetireKeyspace(id, 2, earlier))
+		a.must(SoftDeleteKeyspace(id, 2, earlier))
 		at, _ := a.Applied()
-		in.must(ShelveKeyspace(at, a.FindRetired(id).Info()))
+		in.must(SoftDeletePlacement(at, a.FindSoftDeleted(id).Info()))
 	}
 	for _, name := range []string{"back", "deleted-again"} {
 		in.must(PlaceKeyspace(900, &KeyspaceInfo{ID: ids[name], Name: name}))
 	}
-	in.must(ShelveKeyspace(901, &KeyspaceInfo{ID: ids["deleted-again"], DeletedAt: earlier.UnixMilli() + 1}))
-	a.goOn()
+	in.must(SoftDeletePlacement(901, &KeyspaceInfo{ID: ids["deleted-again"], DeletedAt: earlier.UnixMilli() + 1}))
+	a.forceNewCluster()
 	for name, want := range map[string]time.Time{"back": deletedAt, "deleted-again": deletedAt, "deleted": earlier} {
-		if got := a.FindRetired(ids[name]).Info().DeletedAt; got != want.UnixMilli() {
+		if got := a.FindSoftDeleted(ids[name]).Info().DeletedAt; got != want.UnixMilli() {
 			t.Errorf("%s counts as deleted at %d, want %d", name, got, want.UnixMilli())
 		}
 	}

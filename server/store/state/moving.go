@@ -42,7 +42,9 @@ const termSlack = 100
 
 // TermBase returns the KeyspaceInfo.TermBase for a target keyspace, given the highest term that clients may
 // have seen and the current term of the target group.
-func TermBase(seen, now uint64) uint64 { return max(seen+termSlack, now) - now }
+func TermBase(seenTerm, targetTerm uint64) uint64 {
+	return max(seenTerm+termSlack, targetTerm) - targetTerm
+}
 
 // FreezeKeyspace returns the command that freezes a keyspace for a move to target, or unfreezes it. The body
 // is both IDs (4 bytes each, big endian) and one byte: 1 to freeze, 0 to unfreeze.
@@ -56,14 +58,14 @@ func FreezeKeyspace(id, target KeyspaceID, on bool) Command {
 
 // AbortImport returns the command that deletes a keyspace whose import, move or restore has not finished.
 // Members propose it on their own. The body is the ID (4 bytes, big endian).
-func AbandonKeyspace(id KeyspaceID) Command {
-	return Command{Kind: KindKeyspaceAbandon, Body: appendID(nil, id)}
+func AbortImport(id KeyspaceID) Command {
+	return Command{Kind: KindImportAbort, Body: appendID(nil, id)}
 }
 
 // Target returns the keyspace that is going to replace source, or nil.
 func (m *Machine) Target(source KeyspaceID) *Keyspace {
 	for _, k := range m.Keyspaces() {
-		if k.Info().From == source && k.id != source {
+		if k.Info().Replaces == source && k.id != source {
 			return k
 		}
 	}
@@ -72,18 +74,18 @@ func (m *Machine) Target(source KeyspaceID) *Keyspace {
 
 // FindByOrigin returns the keyspace whose ID before its first move was origin, or nil. Clients know a
 // keyspace by that ID.
-func (m *Machine) Current(origin KeyspaceID) *Keyspace {
+func (m *Machine) FindByOrigin(origin KeyspaceID) *Keyspace {
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
-	return m.catalog.current(origin)
+	return m.catalog.findByOrigin(origin)
 }
 
 // findByOrigin implements Machine.FindByOrigin. The caller must hold mu.
-func (c *catalog) current(origin KeyspaceID) *Keyspace {
+func (c *catalog) findByOrigin(origin KeyspaceID) *Keyspace {
 	if k := c.origins[origin]; k != nil {
 		return k
 	}
-	if k := c.ids[origin]; k != nil && k.Info().From == 0 {
+	if k := c.ids[origin]; k != nil && k.Info().Replaces == 0 {
 		return k
 	}
 	return nil
@@ -94,20 +96,20 @@ func (c *catalog) current(origin KeyspaceID) *Keyspace {
 func (k *Keyspace) HasKeys() bool { return k.kv != nil }
 
 func (a *applier) moveKeyspace(body []byte) (proto.Message, error) {
-	if err := a.auth.CheckAdmin(a.by); err != nil {
+	if err := a.auth.CheckAdmin(a.caller); err != nil {
 		return nil, err
 	}
 	d := decoder{b: body}
 	source, to := a.m.byID[KeyspaceID(d.uint32())], GroupID(d.uint32())
-	if err := d.ended(); err != nil {
+	if err := d.endCommand(); err != nil {
 		return nil, err
 	}
-	if source == nil || source.Info().From != 0 {
+	if source == nil || source.Info().Replaces != 0 {
 		return nil, ErrKeyspaceNotFound
 	}
 	from := source.Info()
 	switch {
-	case from.Filling || a.targetOf(source.id) != nil:
+	case from.Importing || a.targetOf(source.id) != nil:
 		return nil, ErrKeyspaceMoving
 	case to == FirstGroup:
 		to = 0
@@ -123,7 +125,7 @@ func (a *applier) moveKeyspace(body []byte) (proto.Message, error) {
 // addTarget creates the keyspace that is going to replace source.
 func (a *applier) addTarget(source *Keyspace, in GroupID) (proto.Message, error) {
 	from := source.Info()
-	if err := a.addKeyspace(&KeyspaceInfo{Name: from.Name, Settings: from.Settings, Filling: true, Group: in, From: source.id}); err != nil {
+	if err := a.addKeyspace(&KeyspaceInfo{Name: from.Name, Settings: from.Settings, Importing: true, Group: in, Replaces: source.id}); err != nil {
 		return nil, err
 	}
 	return &pb.StatusResponse{Header: a.header()}, nil
@@ -132,7 +134,7 @@ func (a *applier) addTarget(source *Keyspace, in GroupID) (proto.Message, error)
 // targetOf is like Machine.Target, but also finds a target created by the current batch.
 func (a *applier) targetOf(source KeyspaceID) *Keyspace {
 	for _, k := range a.m.byID {
-		if k.Info().From == source {
+		if k.Info().Replaces == source {
 			return k
 		}
 	}
@@ -142,33 +144,33 @@ func (a *applier) targetOf(source KeyspaceID) *Keyspace {
 func (a *applier) switchKeyspace(body []byte) (proto.Message, error) {
 	d := decoder{b: body}
 	k, base := a.m.byID[KeyspaceID(d.uint32())], d.uint64()
-	if err := d.ended(); err != nil {
+	if err := d.endCommand(); err != nil {
 		return nil, err
 	}
-	if k == nil || k.Info().From == 0 || a.m.filling[k.id] != nil {
+	if k == nil || k.Info().Replaces == 0 || a.m.importing[k.id] != nil {
 		return nil, ErrKeyspaceNotFound
 	}
 	i := *k.Info()
-	source := a.m.byID[i.From]
+	source := a.m.byID[i.Replaces]
 	if source == nil {
 		return nil, ErrKeyspaceNotFound
 	}
-	was := source.Info()
-	i.Settings, i.Filling, i.From, i.TermBase = was.Settings, false, 0, base
-	if i.Origin = was.Origin; i.Origin == 0 {
+	sourceInfo := source.Info()
+	i.Settings, i.Importing, i.Replaces, i.TermBase = sourceInfo.Settings, false, 0, base
+	if i.Origin = sourceInfo.Origin; i.Origin == 0 {
 		i.Origin = source.id
 	}
 	k.info.Store(&i)
 	putKeyspace(a.batch, a.prefix, &i)
 	a.created = append(a.created, k) // publishes the target under its name
-	if was.Group != 0 {
+	if sourceInfo.Group != 0 {
 		a.dropKeyspace(source)
 	} else { // keep the source's rows until all members can have learned of the switch
-		gone := *was
-		gone.From = source.id
+		replaced := *sourceInfo
+		replaced.Replaces = source.id
 		a.m.catalog.put(k) // so that FindByOrigin always finds the source or the target
-		source.info.Store(&gone)
-		putKeyspace(a.batch, a.prefix, &gone)
+		source.info.Store(&replaced)
+		putKeyspace(a.batch, a.prefix, &replaced)
 	}
 	return &pb.StatusResponse{Header: a.header()}, nil
 }
@@ -176,18 +178,18 @@ func (a *applier) switchKeyspace(body []byte) (proto.Message, error) {
 func (a *applier) freezeKeyspace(body []byte) (proto.Message, error) {
 	d := decoder{b: body}
 	k, target, on := a.m.byID[KeyspaceID(d.uint32())], KeyspaceID(d.uint32()), d.byte() == 1
-	if err := d.ended(); err != nil {
+	if err := d.endCommand(); err != nil {
 		return nil, err
 	}
 	if k == nil || !k.Ready() {
 		return nil, ErrKeyspaceNotFound
 	}
 	i := *k.Info()
-	if i.Frozen != 0 && i.Frozen != target {
+	if i.FrozenFor != 0 && i.FrozenFor != target {
 		return nil, ErrKeyspaceMoving
 	}
-	if i.Frozen = 0; on {
-		i.Frozen = target
+	if i.FrozenFor = 0; on {
+		i.FrozenFor = target
 	}
 	k.info.Store(&i)
 	a.m.catalog.changes.Add(1) // the leader may have to unfreeze the keyspace
@@ -195,13 +197,13 @@ func (a *applier) freezeKeyspace(body []byte) (proto.Message, error) {
 	return &pb.StatusResponse{Header: a.header()}, nil
 }
 
-func (a *applier) abandonKeyspace(body []byte) (proto.Message, error) {
+func (a *applier) abortImport(body []byte) (proto.Message, error) {
 	d := decoder{b: body}
 	k := a.m.byID[KeyspaceID(d.uint32())]
-	if err := d.ended(); err != nil {
+	if err := d.endCommand(); err != nil {
 		return nil, err
 	}
-	if k == nil || !k.Info().Filling && k.Info().From == 0 {
+	if k == nil || !k.Info().Importing && k.Info().Replaces == 0 {
 		return nil, ErrKeyspaceNotFound
 	}
 	a.dropKeyspace(k)
@@ -209,9 +211,9 @@ func (a *applier) abandonKeyspace(body []byte) (proto.Message, error) {
 }
 
 // PauseCompaction stops compactions on this member from removing the keyspace's rows until release is called.
-func (k *Keyspace) Hold() (release func()) {
-	k.held.Add(1)
-	return func() { k.held.Add(-1) }
+func (k *Keyspace) PauseCompaction() (release func()) {
+	k.compactionPauses.Add(1)
+	return func() { k.compactionPauses.Add(-1) }
 }
 
 // CopyRevisions passes the rows of all revisions newer than after to put, in chunks of about chunkBytes, and
@@ -219,7 +221,7 @@ func (k *Keyspace) Hold() (release func()) {
 // PauseCompaction was called first. The rows are valid only during the call to put.
 //
 // If the error is mvcc.ErrDeletePending, put was not called; see RetryWhileDeleting.
-func (k *Keyspace) CopyRevisions(after int64, partBytes int, put func(Filling) error) (last int64, err error) {
+func (k *Keyspace) CopyRevisions(after int64, chunkBytes int, put func(ImportChunk) error) (last int64, err error) {
 	last = k.kv.Rev()
 	view, err := k.engine.Snapshot()
 	if err != nil {
@@ -229,8 +231,8 @@ func (k *Keyspace) CopyRevisions(after int64, partBytes int, put func(Filling) e
 	if err := mvcc.CheckDeletesWritten(view, k.prefix); err != nil {
 		return after, err
 	}
-	p := parts{size: partBytes, put: put}
-	err = mvcc.EachRow(view, k.prefix, after+1, last, func(r mvcc.Row) error { return p.add(&p.now.Revisions, r) })
+	p := chunker{maxBytes: chunkBytes, put: put}
+	err = mvcc.EachRow(view, k.prefix, after+1, last, func(r mvcc.Row) error { return p.add(&p.chunk.Revisions, r) })
 	if err == nil {
 		err = p.flush()
 	}
@@ -239,7 +241,7 @@ func (k *Keyspace) CopyRevisions(after int64, partBytes int, put func(Filling) e
 
 // CopyMeta passes the leases, users, alarms and compaction state of a frozen keyspace to put, with their keys
 // rewritten for the target keyspace.
-func (k *Keyspace) CopyOthers(target KeyspaceID, partBytes int, put func(Filling) error) error {
+func (k *Keyspace) CopyMeta(target KeyspaceID, chunkBytes int, put func(ImportChunk) error) error {
 	view, err := k.engine.Snapshot()
 	if err != nil {
 		return err
@@ -250,17 +252,17 @@ func (k *Keyspace) CopyOthers(target KeyspaceID, partBytes int, put func(Filling
 		return err
 	}
 	compacted.Finished = -1 // the copy may still have rows that were compacted away here
-	b, p := engine.NewBatch(), parts{size: partBytes, put: put}
+	b, p := engine.NewBatch(), chunker{maxBytes: chunkBytes, put: put}
 	compacted.Stage(b, prefixOf(k.group, target))
-	if p.now.Others, err = FillBatch(b); err != nil {
+	if p.chunk.Meta, err = MetaRows(b); err != nil {
 		return err
 	}
-	prefix, own := k.prefix.Key(), string(rowKey(k.prefix, rowApplied))
+	prefix, appliedKey := k.prefix.Key(), string(rowKey(k.prefix, rowApplied))
 	err = view.Scan(engine.Meta, prefix, engine.PrefixEnd(prefix), func(key, value []byte) (bool, error) {
-		if string(key) == own || mvcc.IsMarker(key[len(prefix):]) {
+		if string(key) == appliedKey || mvcc.IsCompactionMarker(key[len(prefix):]) {
 			return true, nil
 		}
-		return true, p.add(&p.now.Others, mvcc.Row{Key: prefixOf(k.group, target).Key(key[len(prefix):]), Value: value})
+		return true, p.add(&p.chunk.Meta, mvcc.Row{Key: prefixOf(k.group, target).Key(key[len(prefix):]), Value: value})
 	})
 	if err != nil {
 		return fmt.Errorf("copy leases and users: %w", err)
@@ -269,25 +271,25 @@ func (k *Keyspace) CopyOthers(target KeyspaceID, partBytes int, put func(Filling
 }
 
 // chunker groups rows into ImportChunks of limited size.
-type parts struct {
-	size, bytes int
-	now         Filling
-	put         func(Filling) error
+type chunker struct {
+	maxBytes, bytes int
+	chunk           ImportChunk
+	put             func(ImportChunk) error
 }
 
-func (p *parts) add(to *[]mvcc.Row, r mvcc.Row) error {
+func (p *chunker) add(to *[]mvcc.Row, r mvcc.Row) error {
 	*to = append(*to, mvcc.Row{Key: slices.Clone(r.Key), Value: slices.Clone(r.Value)})
-	if p.bytes += len(r.Key) + len(r.Value); p.bytes < p.size {
+	if p.bytes += len(r.Key) + len(r.Value); p.bytes < p.maxBytes {
 		return nil
 	}
 	return p.flush()
 }
 
-func (p *parts) flush() error {
-	if len(p.now.Revisions)+len(p.now.Others) == 0 {
+func (p *chunker) flush() error {
+	if len(p.chunk.Revisions)+len(p.chunk.Meta) == 0 {
 		return nil
 	}
-	err := p.put(p.now)
-	p.now, p.bytes = Filling{}, 0
+	err := p.put(p.chunk)
+	p.chunk, p.bytes = ImportChunk{}, 0
 	return err
 }

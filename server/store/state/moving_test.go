@@ -22,9 +22,9 @@ type mover struct {
 	partBytes, puts int
 }
 
-func (m *mover) put(f Filling) error {
+func (m *mover) put(f ImportChunk) error {
 	m.puts++
-	m.to.must(FillKeyspace(m.target, f))
+	m.to.must(ImportRows(m.target, f))
 	return nil
 }
 
@@ -36,7 +36,7 @@ func (m *mover) begin(to GroupID) {
 	if m.to != m.home {
 		m.to.must(PlaceKeyspace(1, target.Info()))
 	}
-	m.release = m.from.FindID(m.source).Hold()
+	m.release = m.from.FindID(m.source).PauseCompaction()
 }
 
 func (m *mover) copyMore() {
@@ -52,7 +52,7 @@ func (m *mover) end() {
 	m.copyAll()
 	m.home.must(SwitchKeyspace(m.target, 7))
 	if m.from != m.home {
-		m.from.must(DisplaceKeyspace(m.home.CatalogAt(), m.source))
+		m.from.must(RemovePlacement(m.home.CatalogIndex(), m.source))
 	}
 	m.release()
 }
@@ -61,18 +61,18 @@ func (m *mover) end() {
 func (m *mover) copyAll() {
 	m.t.Helper()
 	m.from.must(FreezeKeyspace(m.source, m.target, true))
-	if r := m.from.in(m.source, KindPut, put("late", "x")); !errors.Is(r.Err, ErrKeyspaceMoving) {
+	if r := m.from.runIn(m.source, KindPut, put("late", "x")); !errors.Is(r.Err, ErrKeyspaceMoving) {
 		m.t.Errorf("a frozen keyspace takes a put: %v", r.Err)
 	}
 	m.copyMore()
-	if err := m.from.FindID(m.source).CopyOthers(m.target, m.partBytes, m.put); err != nil {
+	if err := m.from.FindID(m.source).CopyMeta(m.target, m.partBytes, m.put); err != nil {
 		m.t.Fatal(err)
 	}
-	m.to.must(OpenKeyspace(m.target))
+	m.to.must(FinishImport(m.target))
 }
 
 // clientView returns what clients can read from a keyspace at all revisions.
-func answer(t *testing.T, k *Keyspace) string {
+func clientView(t *testing.T, k *Keyspace) string {
 	t.Helper()
 	out := fmt.Sprintf("revision %d, compacted %d, %d leases, %v, users %v\n", k.KV().Rev(), k.KV().CompactRev(), k.Leases().Len(), k.Alarms(), k.Auth().UserNames())
 	for rev := max(k.KV().CompactRev(), 1); rev <= k.KV().Rev(); rev++ {
@@ -102,7 +102,7 @@ func TestMoveKeyspace(t *testing.T) {
 			home.bootstrap()
 			home.must(AddGroup(2))
 			open := func() *testMachine {
-				return openMachineOf(t, opener, dir, Options{Group: 2, Home: func() *Machine { return home.Machine }})
+				return openMachineOf(t, opener, dir, Options{Group: 2, FirstGroupMachine: func() *Machine { return home.Machine }})
 			}
 			other := open()
 			other.bootstrap()
@@ -110,7 +110,7 @@ func TestMoveKeyspace(t *testing.T) {
 			first := home.Find("one")
 			do := func(m *testMachine, id KeyspaceID, k Kind, r proto.Message) {
 				t.Helper()
-				if r := m.in(id, k, r); r.Err != nil {
+				if r := m.runIn(id, k, r); r.Err != nil {
 					t.Fatal(r.Err)
 				}
 			}
@@ -136,22 +136,22 @@ func TestMoveKeyspace(t *testing.T) {
 			there.copyMore()
 			do(home, first.ID(), KindUserAdd, &pb.AuthUserAddRequest{Name: "ann", Options: &authpb.UserAddOptions{NoPassword: true}})
 			fill(home, first.ID(), 100)
-			before := answer(t, first)
+			before := clientView(t, first)
 			there.end()
 			if there.puts < 10 {
 				t.Errorf("all came in %d parts", there.puts)
 			}
 			moved := other.FindID(there.target)
-			if now := answer(t, moved); now != before {
+			if now := clientView(t, moved); now != before {
 				t.Errorf("before\n%s\nafter\n%s", before, now)
 			}
 			check := func(group GroupID, id KeyspaceID) {
 				t.Helper()
 				i := home.Find("one").Info()
-				if i.ID != id || i.Group != group || i.Origin != first.ID() || i.TermBase != 7 || i.Settings.QuotaBytes != 9 || i.Filling || i.From != 0 {
+				if i.ID != id || i.Group != group || i.Origin != first.ID() || i.TermBase != 7 || i.Settings.QuotaBytes != 9 || i.Importing || i.Replaces != 0 {
 					t.Errorf("the catalogue says %+v", i)
 				}
-				if home.Current(first.ID()) != home.Find("one") || home.Find("one").ID() != id {
+				if home.FindByOrigin(first.ID()) != home.Find("one") || home.Find("one").ID() != id {
 					t.Error("its first ID does not lead to it")
 				}
 			}
@@ -167,7 +167,7 @@ func TestMoveKeyspace(t *testing.T) {
 			}
 			other = open()
 			fill(other, there.target, 150)
-			before = answer(t, other.FindID(there.target))
+			before = clientView(t, other.FindID(there.target))
 			back := &mover{t: t, home: home, from: other, to: home, source: there.target, partBytes: 300}
 			back.begin(1)
 			back.copyMore()
@@ -176,7 +176,7 @@ func TestMoveKeyspace(t *testing.T) {
 			}
 			back.end()
 			home.settle()
-			if now := answer(t, home.Find("one")); now != before {
+			if now := clientView(t, home.Find("one")); now != before {
 				t.Errorf("before\n%s\nafter\n%s", before, now)
 			}
 			check(0, back.target)
@@ -206,7 +206,7 @@ func (o observedOpener) Open(dir string) (engine.Engine, error) {
 }
 
 // FindByOrigin finds a keyspace at every point of its move.
-func TestCurrentDuringMove(t *testing.T) {
+func TestFindByOriginDuringMove(t *testing.T) {
 	observe := func() {}
 	home := openMachineOf(t, observedOpener{testEngines()["memory"], &observe}, t.TempDir(), Options{Group: FirstGroup})
 	home.bootstrap()
@@ -216,12 +216,12 @@ func TestCurrentDuringMove(t *testing.T) {
 	home.must(MoveKeyspace(one, 2))
 	looks := 0
 	observe = func() {
-		if looks++; home.Current(one) == nil {
+		if looks++; home.FindByOrigin(one) == nil {
 			t.Error("it is gone while the move ends")
 		}
 	}
 	home.must(SwitchKeyspace(home.Target(one).ID(), 7))
-	if looks == 0 || home.Current(one) != home.Find("one") {
+	if looks == 0 || home.FindByOrigin(one) != home.Find("one") {
 		t.Errorf("looked %d times; the keyspace has not moved", looks)
 	}
 }
@@ -239,7 +239,7 @@ func TestAbandonedMove(t *testing.T) {
 	}
 	target := home.Target(one.ID()).ID()
 	home.must(FreezeKeyspace(one.ID(), target, true))
-	home.must(AbandonKeyspace(target))
+	home.must(AbortImport(target))
 	if !home.Deleted(target) || home.Find("one") != one {
 		t.Error("the target is still there")
 	}
@@ -253,10 +253,10 @@ func TestAbandonedMove(t *testing.T) {
 		t.Error("a leader cannot see that it has to end a freeze")
 	}
 	home.must(FreezeKeyspace(one.ID(), target, false))
-	if r := home.in(one.ID(), KindPut, put("a", "b")); r.Err != nil {
+	if r := home.runIn(one.ID(), KindPut, put("a", "b")); r.Err != nil {
 		t.Error(r.Err)
 	}
-	if r := home.runAll(AbandonKeyspace(one.ID())).Entries[0].Results[0]; !errors.Is(r.Err, ErrKeyspaceNotFound) {
+	if r := home.runAll(AbortImport(one.ID())).Entries[0].Results[0]; !errors.Is(r.Err, ErrKeyspaceNotFound) {
 		t.Errorf("a keyspace in use can be given up: %v", r.Err)
 	}
 }

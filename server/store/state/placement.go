@@ -23,8 +23,8 @@ func PlaceKeyspace(at uint64, i *KeyspaceInfo) Command {
 	b := binary.BigEndian.AppendUint64(nil, at)
 	b = appendID(b, i.ID)
 	flags := byte(0)
-	if i.Filling {
-		flags = keyspaceFilling
+	if i.Importing {
+		flags = flagImporting
 	}
 	return Command{Kind: KindKeyspacePlace, Body: appendString(append(b, flags), i.Name)}
 }
@@ -34,15 +34,15 @@ func PlaceKeyspace(at uint64, i *KeyspaceInfo) Command {
 //
 // The group cannot verify this, because it does not know the first group's state. The proposer must check
 // that Machine.Deleted is true in the first group; once true, it stays true.
-func DisplaceKeyspace(at uint64, id KeyspaceID) Command {
-	return Command{Kind: KindKeyspaceDisplace, Body: appendID(binary.BigEndian.AppendUint64(nil, at), id)}
+func RemovePlacement(at uint64, id KeyspaceID) Command {
+	return Command{Kind: KindPlacementRemove, Body: appendID(binary.BigEndian.AppendUint64(nil, at), id)}
 }
 
 // PlacementFence returns the highest applied index of the first group at which a keyspace of this group was
 // removed, soft-deleted or undeleted. Placements based on an older index are rejected.
-func (m *Machine) DisplacedAt() uint64 { return m.displacedAt.Load() }
+func (m *Machine) PlacementFence() uint64 { return m.placementFence.Load() }
 
-func putDisplacedAt(b *engine.Batch, prefix engine.Prefix, at uint64) {
+func putPlacementFence(b *engine.Batch, prefix engine.Prefix, at uint64) {
 	b.Put(engine.Meta, rowKey(prefix, rowKeyspaceDisplaced), binary.BigEndian.AppendUint64([]byte{rowVersion}, at))
 }
 
@@ -50,9 +50,9 @@ func (a *applier) placeKeyspace(body []byte) (proto.Message, error) {
 	d := decoder{b: body}
 	at := d.uint64()
 	i := KeyspaceInfo{ID: KeyspaceID(d.uint32())}
-	i.Filling = d.byte()&keyspaceFilling != 0
+	i.Importing = d.byte()&flagImporting != 0
 	i.Name = string(d.bytes())
-	if err := d.ended(); err != nil {
+	if err := d.endCommand(); err != nil {
 		return nil, err
 	}
 	if err := CheckKeyspaceName(i.Name); err != nil {
@@ -63,17 +63,17 @@ func (a *applier) placeKeyspace(body []byte) (proto.Message, error) {
 		return nil, ErrMalformed
 	case a.m.byID[i.ID] != nil:
 		return &pb.StatusResponse{Header: a.header()}, nil
-	case at < a.m.displacedAt.Load():
-		return nil, ErrOldPlacement
+	case at < a.m.placementFence.Load():
+		return nil, ErrStalePlacement
 	}
-	if k := a.m.retired[i.ID]; k != nil {
-		if err := a.bringBack(k, i.Name); err != nil {
+	if k := a.m.softDeleted[i.ID]; k != nil {
+		if err := a.undelete(k, i.Name); err != nil {
 			return nil, err
 		}
-		a.noteDisplaced(at) // rejects any stale SoftDeletePlacement
+		a.raisePlacementFence(at) // rejects any stale SoftDeletePlacement
 		return &pb.StatusResponse{Header: a.header()}, nil
 	}
-	k, err := a.m.openOther(i)
+	k, err := a.m.openFromCatalog(i)
 	if err != nil {
 		return nil, err
 	}
@@ -83,10 +83,10 @@ func (a *applier) placeKeyspace(body []byte) (proto.Message, error) {
 	return &pb.StatusResponse{Header: a.header()}, nil
 }
 
-func (a *applier) displaceKeyspace(body []byte) (proto.Message, error) {
+func (a *applier) removePlacement(body []byte) (proto.Message, error) {
 	d := decoder{b: body}
 	at, id := d.uint64(), KeyspaceID(d.uint32())
-	if err := d.ended(); err != nil {
+	if err := d.endCommand(); err != nil {
 		return nil, err
 	}
 	if a.m.group == FirstGroup {
@@ -94,16 +94,16 @@ func (a *applier) displaceKeyspace(body []byte) (proto.Message, error) {
 	}
 	if k := a.m.byID[id]; k != nil {
 		a.dropKeyspace(k)
-	} else if k := a.m.retired[id]; k != nil {
-		a.dropRetired(k)
+	} else if k := a.m.softDeleted[id]; k != nil {
+		a.dropSoftDeleted(k)
 	}
-	a.noteDisplaced(at)
+	a.raisePlacementFence(at)
 	return &pb.StatusResponse{Header: a.header()}, nil
 }
 
-func (a *applier) noteDisplaced(at uint64) {
-	if at > a.m.displacedAt.Load() {
-		a.m.displacedAt.Store(at)
-		putDisplacedAt(a.batch, a.prefix, at)
+func (a *applier) raisePlacementFence(at uint64) {
+	if at > a.m.placementFence.Load() {
+		a.m.placementFence.Store(at)
+		putPlacementFence(a.batch, a.prefix, at)
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // A command's bytes belong to the Raft log, so events, rows and responses must not alias them.
-func TestPutsKeepNothingOfTheirCommands(t *testing.T) {
+func TestPutsDoNotAliasCommands(t *testing.T) {
 	m := newMachine(t)
 	put := &pb.PutRequest{Key: []byte("key"), Value: []byte("value"), PrevKv: true}
 	large := &pb.PutRequest{Key: []byte("large"), Value: bytes.Repeat([]byte("v"), 100_000)}

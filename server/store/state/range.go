@@ -17,40 +17,40 @@ func (k *Keyspace) Range(r *pb.RangeRequest) (*pb.RangeResponse, error) {
 
 // ReserveFunc is called during a read with the number of bytes added to the response. Returning an error
 // aborts the read.
-type Grow func(sizeBytes int) error
+type ReserveFunc func(sizeBytes int) error
 
 // RangeWithin is like Range, but lets reserve limit the size of the response.
-func (k *Keyspace) RangeWithin(r *pb.RangeRequest, grow Grow) (*pb.RangeResponse, error) {
-	return txn.Range(current{kv: k.kv, grow: grow}, r)
+func (k *Keyspace) RangeWithin(r *pb.RangeRequest, reserve ReserveFunc) (*pb.RangeResponse, error) {
+	return txn.Range(publishedReader{kv: k.kv, reserve: reserve}, r)
 }
 
 // RangeMemory holds the response of RangeEncoded. It can be reused once the response has been sent.
 type RangeMemory struct {
 	// NonBlockingMaxBytes is for callers that must not block; see mvcc.RangeOptions.
-	NowBytes int
+	NonBlockingMaxBytes int
 
-	resp   pb.RangeResponse
-	header pb.ResponseHeader
-	pair   []byte
+	resp      pb.RangeResponse
+	header    pb.ResponseHeader
+	encodedKV []byte
 }
 
 // RangeEncoded is like RangeWithin for a response that will only be sent, not inspected. If the request
 // allows it, the key-value pairs are placed in the message's unknown fields, in their stored encoding,
 // instead of in Kvs. That avoids decoding and re-encoding them, and is identical on the wire. A large
 // response continues in the buffers of more, which the caller must send after the message.
-func (k *Keyspace) RangeEncoded(r *pb.RangeRequest, grow Grow, m *RangeMemory) (resp *pb.RangeResponse, more [][]byte, err error) {
+func (k *Keyspace) RangeEncoded(r *pb.RangeRequest, reserve ReserveFunc, m *RangeMemory) (resp *pb.RangeResponse, more [][]byte, err error) {
 	if !txn.IsPlainRange(r) {
-		resp, err = txn.Range(current{kv: k.kv, grow: grow, nowBytes: m.NowBytes}, r)
+		resp, err = txn.Range(publishedReader{kv: k.kv, reserve: reserve, nonBlockingMaxBytes: m.NonBlockingMaxBytes}, r)
 		return resp, nil, err
 	}
 	res, err := k.kv.Range(r.Key, r.RangeEnd, mvcc.RangeOptions{
-		Rev: r.Revision, Limit: r.Limit, EncodeTag: kvsTag, EncodeTo: m.pair[:0], NowBytes: m.NowBytes, Grow: grow,
+		Rev: r.Revision, Limit: r.Limit, EncodeTag: kvsTag, EncodeTo: m.encodedKV[:0], NonBlockingMaxBytes: m.NonBlockingMaxBytes, Reserve: reserve,
 	})
 	if err != nil {
 		return nil, nil, err
 	}
-	if m.NowBytes > 0 && res.Encoded != nil { // only non-blocking callers reuse m
-		m.pair = res.Encoded
+	if m.NonBlockingMaxBytes > 0 && res.Encoded != nil { // only non-blocking callers reuse m
+		m.encodedKV = res.Encoded
 	}
 	resp, m.header.Revision = &m.resp, res.Rev
 	resp.Header, resp.Count, resp.More = &m.header, res.Count, r.Limit > 0 && res.Count > r.Limit
@@ -63,20 +63,20 @@ const kvsTag = 2<<3 | 2
 
 // RangeWithoutCount is like RangeWithin, but leaves Count undefined. That lets a read at an old revision stop
 // at its limit.
-func (k *Keyspace) RangeUncounted(r *pb.RangeRequest, grow Grow) (*pb.RangeResponse, error) {
-	return txn.Range(current{kv: k.kv, grow: grow, uncounted: true}, r)
+func (k *Keyspace) RangeWithoutCount(r *pb.RangeRequest, reserve ReserveFunc) (*pb.RangeResponse, error) {
+	return txn.Range(publishedReader{kv: k.kv, reserve: reserve, skipCount: true}, r)
 }
 
 // publishedReader reads the latest published state.
-type current struct {
-	kv        *mvcc.Store
-	grow      Grow
-	uncounted bool
-	nowBytes  int
+type publishedReader struct {
+	kv                  *mvcc.Store
+	reserve             ReserveFunc
+	skipCount           bool
+	nonBlockingMaxBytes int
 }
 
-func (c current) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
-	o.Uncounted, o.Grow, o.NowBytes = o.Uncounted || c.uncounted, c.grow, c.nowBytes
+func (c publishedReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
+	o.SkipCount, o.Reserve, o.NonBlockingMaxBytes = o.SkipCount || c.skipCount, c.reserve, c.nonBlockingMaxBytes
 	return c.kv.Range(key, end, o)
 }
 
@@ -90,13 +90,13 @@ func (k *Keyspace) ReadTxn(t *pb.TxnRequest) (*pb.TxnResponse, error) {
 }
 
 // ReadTxnWithin is like ReadTxn, but lets reserve limit the size of the response.
-func (k *Keyspace) ReadTxnWithin(t *pb.TxnRequest, grow Grow) (*pb.TxnResponse, error) {
+func (k *Keyspace) ReadTxnWithin(t *pb.TxnRequest, reserve ReserveFunc) (*pb.TxnResponse, error) {
 	if !txn.IsReadOnly(t) {
 		return nil, errNotReadOnly
 	}
-	grown := 0
+	reserved := 0
 	for {
-		view := pinned{kv: k.kv, rev: k.kv.Rev(), grow: grow.beyond(&grown)}
+		view := pinnedReader{kv: k.kv, rev: k.kv.Rev(), reserve: reserve.forAttempt(&reserved)}
 		resp, err := readTxn(view, t, k.kv.CompactRev())
 		if errors.Is(err, mvcc.ErrCompacted) && view.rev < k.kv.CompactRev() {
 			continue // a concurrent compaction passed the pinned revision: retry at a newer one
@@ -107,20 +107,20 @@ func (k *Keyspace) ReadTxnWithin(t *pb.TxnRequest, grow Grow) (*pb.TxnResponse, 
 
 // forAttempt returns a ReserveFunc for one attempt of a read that may be retried. It reserves only the bytes
 // by which the attempt exceeds *reserved, the size of the largest attempt so far.
-func (g Grow) beyond(grown *int) Grow {
+func (g ReserveFunc) forAttempt(reserved *int) ReserveFunc {
 	if g == nil {
 		return nil
 	}
 	size := 0
 	return func(sizeBytes int) error {
 		size += sizeBytes
-		more := max(0, size-*grown)
-		*grown += more
+		more := max(0, size-*reserved)
+		*reserved += more
 		return g(more)
 	}
 }
 
-func readTxn(view pinned, t *pb.TxnRequest, compacted int64) (*pb.TxnResponse, error) {
+func readTxn(view pinnedReader, t *pb.TxnRequest, compacted int64) (*pb.TxnResponse, error) {
 	b, err := txn.ChooseBranch(view, t)
 	if err != nil {
 		return nil, err
@@ -143,20 +143,20 @@ func readTxn(view pinned, t *pb.TxnRequest, compacted int64) (*pb.TxnResponse, e
 }
 
 // pinnedReader reads a store as of one revision.
-type pinned struct {
-	kv   *mvcc.Store
-	rev  int64
-	grow Grow
+type pinnedReader struct {
+	kv      *mvcc.Store
+	rev     int64
+	reserve ReserveFunc
 }
 
-func (p pinned) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
+func (p pinnedReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
 	if o.Rev <= 0 {
 		o.Rev = p.rev
 	}
 	if o.Rev > p.rev {
 		return mvcc.RangeResult{}, mvcc.ErrFutureRev
 	}
-	o.Grow = p.grow
+	o.Reserve = p.reserve
 	res, err := p.kv.Range(key, end, o)
 	res.Rev = p.rev
 	return res, err

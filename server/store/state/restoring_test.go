@@ -20,14 +20,14 @@ func TestRestoreKeyspace(t *testing.T) {
 			m.must(CreateKeyspace("one", KeyspaceSettings{QuotaBytes: 9}, false))
 			source := m.Find("one")
 			for i := range 9 {
-				if r := m.in(source.ID(), KindPut, put("now", fmt.Sprint(i))); r.Err != nil {
+				if r := m.runIn(source.ID(), KindPut, put("now", fmt.Sprint(i))); r.Err != nil {
 					t.Fatal(r.Err)
 				}
 			}
 			known := source.KV().Rev()
 			m.must(RestoreKeyspace(source.ID()))
 			target := m.Target(source.ID())
-			if !m.ReplacesByRestore(target) || m.ReplacesByRestore(source) || m.Find("one") != source {
+			if !m.IsRestoreTarget(target) || m.IsRestoreTarget(source) || m.Find("one") != source {
 				t.Fatalf("the target is %+v", target.Info())
 			}
 			for _, c := range []Command{RestoreKeyspace(source.ID()), MoveKeyspace(source.ID(), FirstGroup)} {
@@ -35,19 +35,19 @@ func TestRestoreKeyspace(t *testing.T) {
 					t.Errorf("a second replacement: %v", r.Err)
 				}
 			}
-			m.must(FillKeyspace(target.ID(), fillingOf(t, target.ID(), 0, 3)))
+			m.must(ImportRows(target.ID(), importChunk(t, target.ID(), 0, 3)))
 			m.must(FreezeKeyspace(source.ID(), target.ID(), true))
-			after, err := m.FindID(target.ID()).After(known)
+			after, err := m.FindID(target.ID()).RevisionBumpChunk(known)
 			if err != nil {
 				t.Fatal(err)
 			}
-			m.must(FillKeyspace(target.ID(), after))
-			m.must(OpenKeyspace(target.ID()))
+			m.must(ImportRows(target.ID(), after))
+			m.must(FinishImport(target.ID()))
 			m.must(SwitchKeyspace(target.ID(), 0))
 			check := func() {
 				t.Helper()
 				k := m.Find("one")
-				if k.ID() != target.ID() || !k.Ready() || k.Info().Settings.QuotaBytes != 9 || m.Current(source.ID()) != k || m.ReplacesByRestore(k) {
+				if k.ID() != target.ID() || !k.Ready() || k.Info().Settings.QuotaBytes != 9 || m.FindByOrigin(source.ID()) != k || m.IsRestoreTarget(k) {
 					t.Fatalf("the catalogue says %+v", k.Info())
 				}
 				if k.KV().Rev() <= known+1 || k.KV().CompactRev() <= known+1 {
@@ -62,7 +62,7 @@ func TestRestoreKeyspace(t *testing.T) {
 				}
 			}
 			check()
-			m.must(AbandonKeyspace(source.ID()))
+			m.must(AbortImport(source.ID()))
 			m.settle()
 			check()
 			if _, err := m.Flush(); err != nil {
@@ -87,7 +87,7 @@ func TestFormerRevisions(t *testing.T) {
 			discard := func(name string, rev int64) {
 				t.Helper()
 				m.must(CreateKeyspace(name, KeyspaceSettings{}, m.FormerRev(name) != 0))
-				m.must(DiscardKeyspace(m.Find(name).ID(), rev))
+				m.must(DeleteKeyspaceAtRev(m.Find(name).ID(), rev))
 			}
 			m.must(CreateKeyspace("lasting", KeyspaceSettings{}, false))
 			discard("one", 7)
@@ -108,10 +108,10 @@ func TestFormerRevisions(t *testing.T) {
 					t.Errorf("%s was at revision %d, want %d", name, got, want)
 				}
 			}
-			for i := range maxFormer - 2 {
-				m.catalog.former = m.catalog.former.with(former{id: KeyspaceID(1e6 + i), name: fmt.Sprint(i), rev: 1, deletedAt: 1e6})
+			for i := range maxDeletedNames - 2 {
+				m.catalog.deletedNames = m.catalog.deletedNames.with(deletedName{id: KeyspaceID(1e6 + i), name: fmt.Sprint(i), rev: 1, deleteIndex: 1e6})
 			}
-			m.must(DiscardKeyspace(m.Find("lasting").ID(), 9)) // it has the lowest ID
+			m.must(DeleteKeyspaceAtRev(m.Find("lasting").ID(), 9)) // it has the lowest ID
 			if m.FormerRev("two") != 0 || m.FormerRev("one") != 5 || m.FormerRev("lasting") != 9 {
 				t.Error("beyond the limit, another name was forgotten than the one deleted first")
 			}

@@ -26,23 +26,23 @@ import (
 // SoftDeleteKeyspace returns the command that soft-deletes a keyspace. The body is the ID (4 bytes), the
 // latest revision for Keyspace.RevisionBumpChunk (8 bytes) and KeyspaceInfo.DeletedAt (8 bytes), all big
 // endian.
-func RetireKeyspace(id KeyspaceID, rev int64, now time.Time) Command {
+func SoftDeleteKeyspace(id KeyspaceID, rev int64, now time.Time) Command {
 	b := binary.BigEndian.AppendUint64(appendID(nil, id), uint64(rev))
-	return Command{Kind: KindKeyspaceRetire, Body: binary.BigEndian.AppendUint64(b, uint64(now.UnixMilli()))}
+	return Command{Kind: KindKeyspaceSoftDelete, Body: binary.BigEndian.AppendUint64(b, uint64(now.UnixMilli()))}
 }
 
 // UndeleteKeyspace returns the command that undeletes a soft-deleted keyspace under the given name. The body
 // is the ID (4 bytes, big endian) and the name.
-func ReviveKeyspace(id KeyspaceID, name string) Command {
-	return Command{Kind: KindKeyspaceRevive, Body: appendString(appendID(nil, id), name)}
+func UndeleteKeyspace(id KeyspaceID, name string) Command {
+	return Command{Kind: KindKeyspaceUndelete, Body: appendString(appendID(nil, id), name)}
 }
 
 // SoftDeletePlacement returns the command that soft-deletes a keyspace in the Raft group that stores it. i is
 // the first group's catalog entry, read at applied index at. The body is at (8 bytes), the ID (4 bytes) and
 // KeyspaceInfo.DeletedAt (8 bytes), all big endian.
-func ShelveKeyspace(at uint64, i *KeyspaceInfo) Command {
+func SoftDeletePlacement(at uint64, i *KeyspaceInfo) Command {
 	b := appendID(binary.BigEndian.AppendUint64(nil, at), i.ID)
-	return Command{Kind: KindKeyspaceShelve, Body: binary.BigEndian.AppendUint64(b, uint64(i.DeletedAt))}
+	return Command{Kind: KindPlacementSoftDelete, Body: binary.BigEndian.AppendUint64(b, uint64(i.DeletedAt))}
 }
 
 // PurgeKeyspace returns the command that permanently deletes the soft-deleted keyspace with the catalog entry
@@ -53,19 +53,19 @@ func PurgeKeyspace(i *KeyspaceInfo) Command {
 }
 
 // SoftDeleted returns the soft-deleted keyspaces in order of deletion.
-func (m *Machine) Retired() []*Keyspace {
+func (m *Machine) SoftDeleted() []*Keyspace {
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
-	return slices.SortedFunc(maps.Values(m.catalog.retired), func(a, b *Keyspace) int {
+	return slices.SortedFunc(maps.Values(m.catalog.softDeleted), func(a, b *Keyspace) int {
 		return cmp.Or(cmp.Compare(a.Info().DeletedAt, b.Info().DeletedAt), cmp.Compare(a.id, b.id))
 	})
 }
 
 // FindSoftDeleted returns the soft-deleted keyspace with the given ID, or nil.
-func (m *Machine) FindRetired(id KeyspaceID) *Keyspace {
+func (m *Machine) FindSoftDeleted(id KeyspaceID) *Keyspace {
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
-	return m.catalog.retired[id]
+	return m.catalog.softDeleted[id]
 }
 
 // SoftDeleteIndex returns the Raft index at which the keyspace was soft-deleted. Call it only on keyspaces
@@ -74,14 +74,14 @@ func (m *Machine) FindRetired(id KeyspaceID) *Keyspace {
 //
 // Readers see these changes slightly before Applied reaches their index. A command that propagates the change
 // to the keyspace's own group must therefore carry the higher of the two indexes.
-func (k *Keyspace) RetiredAt() uint64 { return k.retiredAt }
-func (k *Keyspace) BackAt() uint64    { return k.backAt }
+func (k *Keyspace) SoftDeleteIndex() uint64 { return k.softDeleteIndex }
+func (k *Keyspace) UndeleteIndex() uint64   { return k.undeleteIndex }
 
 // OriginOf returns the ID that a keyspace had before its first move, even if it is soft-deleted.
 func (m *Machine) OriginOf(id KeyspaceID) KeyspaceID {
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
-	for _, k := range []*Keyspace{m.catalog.ids[id], m.catalog.retired[id]} {
+	for _, k := range []*Keyspace{m.catalog.ids[id], m.catalog.softDeleted[id]} {
 		if k != nil && k.Info().Origin != 0 {
 			return k.Info().Origin
 		}
@@ -90,13 +90,13 @@ func (m *Machine) OriginOf(id KeyspaceID) KeyspaceID {
 }
 
 // IsLiveOrSoftDeleted reports whether the keyspace whose original ID is origin exists or can be undeleted.
-func (m *Machine) IsKept(origin KeyspaceID) bool {
+func (m *Machine) IsLiveOrSoftDeleted(origin KeyspaceID) bool {
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
-	if m.catalog.current(origin) != nil {
+	if m.catalog.findByOrigin(origin) != nil {
 		return true
 	}
-	for _, k := range m.catalog.retired {
+	for _, k := range m.catalog.softDeleted {
 		if cmp.Or(k.Info().Origin, k.id) == origin {
 			return true
 		}
@@ -106,25 +106,25 @@ func (m *Machine) IsKept(origin KeyspaceID) bool {
 
 // setSoftDeleted publishes the soft-deleted keyspaces. It must run before they are removed from ids, so that
 // Machine.Deleted always finds them in one of the two maps.
-func (c *catalog) setRetired(all map[KeyspaceID]*Keyspace) {
+func (c *catalog) setSoftDeleted(all map[KeyspaceID]*Keyspace) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !maps.Equal(all, c.retired) {
-		c.retired = maps.Clone(all)
+	if !maps.Equal(all, c.softDeleted) {
+		c.softDeleted = maps.Clone(all)
 		c.changes.Add(1)
 	}
 }
 
-func (a *applier) retireKeyspace(k *Keyspace, d *decoder) error {
+func (a *applier) softDeleteKeyspace(k *Keyspace, d *decoder) error {
 	rev, deletedAt := int64(d.uint64()), int64(d.uint64())
-	if err := d.ended(); err != nil {
+	if err := d.endCommand(); err != nil {
 		return err
 	}
-	if k.Info().From != 0 { // the keyspace has moved and has a new ID
+	if k.Info().Replaces != 0 { // the keyspace has moved and has a new ID
 		return ErrKeyspaceNotFound
 	}
-	a.noteFormer(k, rev)
-	if k.Info().Filling { // no client has used it, so there is nothing to retain
+	a.recordDeletedName(k, rev)
+	if k.Info().Importing { // no client has used it, so there is nothing to retain
 		a.dropKeyspace(k)
 		return nil
 	}
@@ -132,67 +132,67 @@ func (a *applier) retireKeyspace(k *Keyspace, d *decoder) error {
 	if target := a.targetOf(k.id); target != nil {
 		a.dropKeyspace(target)
 	}
-	a.retire(k, deletedAt)
+	a.softDelete(k, deletedAt)
 	return nil
 }
 
-func (a *applier) shelveKeyspace(body []byte) (proto.Message, error) {
+func (a *applier) softDeletePlacement(body []byte) (proto.Message, error) {
 	d := decoder{b: body}
 	at, id, deletedAt := d.uint64(), KeyspaceID(d.uint32()), int64(d.uint64())
-	if err := d.ended(); err != nil {
+	if err := d.endCommand(); err != nil {
 		return nil, err
 	}
 	switch {
 	case a.m.group == FirstGroup:
 		return nil, ErrMalformed
-	case at < a.m.displacedAt.Load(): // the keyspace may have been undeleted since
-		return nil, ErrOldPlacement
+	case at < a.m.placementFence.Load(): // the keyspace may have been undeleted since
+		return nil, ErrStalePlacement
 	}
-	if k := a.m.byID[id]; k != nil && a.m.filling[id] == nil {
-		a.retire(k, deletedAt)
+	if k := a.m.byID[id]; k != nil && a.m.importing[id] == nil {
+		a.softDelete(k, deletedAt)
 	}
-	a.noteDisplaced(at)
+	a.raisePlacementFence(at)
 	return &pb.StatusResponse{Header: a.header()}, nil
 }
 
 // softDelete hides a keyspace from readers but keeps all its data.
-func (a *applier) retire(k *Keyspace, deletedAt int64) {
+func (a *applier) softDelete(k *Keyspace, deletedAt int64) {
 	i := *k.Info()
-	i.DeletedAt, i.Frozen = max(deletedAt, 1), 0
+	i.DeletedAt, i.FrozenFor = max(deletedAt, 1), 0
 	k.info.Store(&i)
-	k.retiredAt = a.index
+	k.softDeleteIndex = a.index
 	if k.leases != nil {
 		k.leases.Demote() // after an undelete, the leader gives each lease its full TTL again
 	}
 	delete(a.m.byID, k.id)
-	a.m.retired[k.id] = k
+	a.m.softDeleted[k.id] = k
 	putKeyspace(a.batch, a.prefix, &i)
-	a.retired = append(a.retired, k)
+	a.softDeleted = append(a.softDeleted, k)
 }
 
-func (a *applier) reviveKeyspace(d *decoder) error {
+func (a *applier) undeleteKeyspace(d *decoder) error {
 	id, name := KeyspaceID(d.uint32()), string(d.bytes())
-	if err := d.ended(); err != nil {
+	if err := d.endCommand(); err != nil {
 		return err
 	}
 	if err := CheckKeyspaceName(name); err != nil {
 		return err
 	}
-	k, last := a.m.retired[id], a.m.catalog.former[name]
+	k, last := a.m.softDeleted[id], a.m.catalog.deletedNames[name]
 	switch {
 	case k == nil:
 		return ErrKeyspaceNotFound
-	case a.named(name) != nil:
+	case a.findByName(name) != nil:
 		return ErrKeyspaceExists
 	case last.id != 0 && last.id != id: // clients of this name may have seen later revisions
 		return ErrFormerName
 	}
-	was := k.Info().Name
-	if err := a.bringBack(k, name); err != nil {
+	oldName := k.Info().Name
+	if err := a.undelete(k, name); err != nil {
 		return err
 	}
-	if was != name {
-		a.keepFormer(was, id)
+	if oldName != name {
+		a.detachDeletedName(oldName, id)
 	}
 	return nil
 }
@@ -200,63 +200,63 @@ func (a *applier) reviveKeyspace(d *decoder) error {
 // detachDeletedName keeps the record of a name after its keyspace was undeleted under another name, because a
 // new keyspace with the old name must still continue after its revisions. The row moves to a fresh ID,
 // because the keyspace may be deleted again.
-func (a *applier) keepFormer(name string, id KeyspaceID) {
+func (a *applier) detachDeletedName(name string, id KeyspaceID) {
 	c := &a.m.catalog
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f, known := c.former[name]
+	f, known := c.deletedNames[name]
 	if !known || f.id != id {
 		return
 	}
 	a.m.lastID++
 	f.id = a.m.lastID
-	c.former[name] = f
-	putKeyspaceLast(a.batch, a.prefix, a.m.lastID)
+	c.deletedNames[name] = f
+	putLastKeyspaceID(a.batch, a.prefix, a.m.lastID)
 	a.batch.Delete(engine.Meta, rowKey(a.prefix, rowKeyspaceFormer, uint64(id)))
-	putFormer(a.batch, a.prefix, f)
+	putDeletedName(a.batch, a.prefix, f)
 }
 
 // undelete makes a soft-deleted keyspace available again. Everything that was applied to the keyspace must
 // already be published, so an entry with such a command starts a new batch and must not also soft-delete the
 // same keyspace.
-func (a *applier) bringBack(k *Keyspace, name string) error {
-	if k.retiredAt == a.index {
+func (a *applier) undelete(k *Keyspace, name string) error {
+	if k.softDeleteIndex == a.index {
 		return ErrKeyspaceMoving
 	}
 	i := *k.Info()
 	i.Name, i.DeletedAt = name, 0
-	back := &Keyspace{ // a new value, because holders of k consider it deleted
-		shared: k.shared, id: k.id, prefix: k.prefix, kv: k.kv, leases: k.leases, leaseCallers: k.leaseCallers,
-		tokens: k.tokens, countedBytes: k.countedBytes, backAt: a.index,
+	undeleted := &Keyspace{ // a new value, because holders of k consider it deleted
+		groupState: k.groupState, id: k.id, prefix: k.prefix, kv: k.kv, leases: k.leases, leasePermissions: k.leasePermissions,
+		tokens: k.tokens, countedBytes: k.countedBytes, undeleteIndex: a.index,
 	}
-	back.own.Store(k.own.Load())
-	back.info.Store(&i)
-	if back.kv != nil && !back.kv.Settled() {
-		a.m.sweepLater(back)
+	undeleted.meta.Store(k.meta.Load())
+	undeleted.info.Store(&i)
+	if undeleted.kv != nil && !undeleted.kv.BackgroundWorkDone() {
+		a.m.queueBackgroundWork(undeleted)
 	}
-	delete(a.m.retired, k.id)
-	a.m.byID[k.id] = back
+	delete(a.m.softDeleted, k.id)
+	a.m.byID[k.id] = undeleted
 	putKeyspace(a.batch, a.prefix, &i)
-	a.created = append(a.created, back)
+	a.created = append(a.created, undeleted)
 	return nil
 }
 
 func (a *applier) purgeKeyspace(body []byte) (proto.Message, error) {
 	d := decoder{b: body}
-	k, deletedAt := a.m.retired[KeyspaceID(d.uint32())], int64(d.uint64())
-	if err := d.ended(); err != nil {
+	k, deletedAt := a.m.softDeleted[KeyspaceID(d.uint32())], int64(d.uint64())
+	if err := d.endCommand(); err != nil {
 		return nil, err
 	}
 	if k == nil || k.Info().DeletedAt != deletedAt {
 		return nil, ErrKeyspaceNotFound
 	}
-	a.dropRetired(k)
+	a.dropSoftDeleted(k)
 	return &pb.StatusResponse{Header: a.header()}, nil
 }
 
-// dropRetired deletes a retired keyspace for good. Its rows are removed later.
-func (a *applier) dropRetired(k *Keyspace) {
-	delete(a.m.retired, k.id)
-	a.forget(k.id)
+// dropSoftDeleted deletes a retired keyspace for good. Its rows are removed later.
+func (a *applier) dropSoftDeleted(k *Keyspace) {
+	delete(a.m.softDeleted, k.id)
+	a.stagePurge(k.id)
 	a.purged = append(a.purged, k)
 }

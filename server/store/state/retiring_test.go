@@ -41,7 +41,7 @@ func (m *testMachine) wantError(c Command, want error) {
 var deletedAt = time.UnixMilli(1_000)
 
 // An undeleted keyspace has all its data, also after a restart, and can use another name if its own is taken.
-func TestRetiredKeyspaceComesBack(t *testing.T) {
+func TestUndeleteKeyspace(t *testing.T) {
 	for name, opener := range testEngines() {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -51,14 +51,14 @@ func TestRetiredKeyspaceComesBack(t *testing.T) {
 			k := m.Find("one")
 			id := k.ID()
 			m.fillSome(id)
-			before := answer(t, k)
+			before := clientView(t, k)
 			for i, as := range []string{"one", "other"} {
-				m.must(RetireKeyspace(id, k.KV().Rev(), deletedAt))
-				if m.Find(k.Info().Name) != nil || m.FindID(id) != nil || m.Current(id) != nil || !k.Gone() || m.Deleted(id) {
+				m.must(SoftDeleteKeyspace(id, k.KV().Rev(), deletedAt))
+				if m.Find(k.Info().Name) != nil || m.FindID(id) != nil || m.FindByOrigin(id) != nil || !k.IsDeleted() || m.Deleted(id) {
 					t.Error("readers find it, or it cannot come back")
 				}
-				if at, _ := m.Applied(); m.FindRetired(id).RetiredAt() != at {
-					t.Errorf("it was retired at %d, want %d", m.FindRetired(id).RetiredAt(), at)
+				if at, _ := m.Applied(); m.FindSoftDeleted(id).SoftDeleteIndex() != at {
+					t.Errorf("it was retired at %d, want %d", m.FindSoftDeleted(id).SoftDeleteIndex(), at)
 				}
 				c := command(t, KindPut, put("a", "x"))
 				c.Keyspace = id
@@ -66,7 +66,7 @@ func TestRetiredKeyspaceComesBack(t *testing.T) {
 				m.settle()
 				if i == 1 {
 					m.must(CreateKeyspace("one", KeyspaceSettings{}, true))
-					m.wantError(ReviveKeyspace(id, "one"), ErrKeyspaceExists)
+					m.wantError(UndeleteKeyspace(id, "one"), ErrKeyspaceExists)
 					if _, err := m.Flush(); err != nil {
 						t.Fatal(err)
 					}
@@ -75,18 +75,18 @@ func TestRetiredKeyspaceComesBack(t *testing.T) {
 					}
 					m = openMachineOf(t, opener, dir, Options{Group: FirstGroup})
 				}
-				if all := m.Retired(); len(all) != 1 || all[0].ID() != id || all[0].Info().DeletedAt != deletedAt.UnixMilli() {
+				if all := m.SoftDeleted(); len(all) != 1 || all[0].ID() != id || all[0].Info().DeletedAt != deletedAt.UnixMilli() {
 					t.Fatalf("retired: %v", all)
 				}
-				m.must(ReviveKeyspace(id, as))
-				if k = m.Find(as); k == nil || k.ID() != id || k.Gone() || k.Info().Settings.Watchers != 5 || len(m.Retired()) != 0 {
+				m.must(UndeleteKeyspace(id, as))
+				if k = m.Find(as); k == nil || k.ID() != id || k.IsDeleted() || k.Info().Settings.Watchers != 5 || len(m.SoftDeleted()) != 0 {
 					t.Fatalf("it comes back as %+v", k)
 				}
-				if now := answer(t, k); now != before {
+				if now := clientView(t, k); now != before {
 					t.Errorf("it had\n%s\nand has\n%s", before, now)
 				}
 			}
-			if r := m.in(id, KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("a")}); r.Err != nil {
+			if r := m.runIn(id, KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("a")}); r.Err != nil {
 				t.Errorf("it takes no commands: %v", r.Err)
 			}
 			if size := m.keyspaceBytes.Load(); size != k.Size().UsedBytes {
@@ -98,14 +98,14 @@ func TestRetiredKeyspaceComesBack(t *testing.T) {
 
 // A purged keyspace cannot be undeleted, and its rows are removed. A purge applies only to the deletion that
 // it was issued for.
-func TestRetiredKeyspaceEnds(t *testing.T) {
+func TestPurgeSoftDeletedKeyspace(t *testing.T) {
 	m := newMachine(t)
 	m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
 	id := m.Find("one").ID()
 	m.fillSome(id)
 	leases := m.Find("one").Leases()
 	leases.Promote(time.Now(), 0)
-	m.must(RetireKeyspace(id, 4, deletedAt))
+	m.must(SoftDeleteKeyspace(id, 4, deletedAt))
 	if leases.IsPrimary() {
 		t.Error("its leases may expire")
 	}
@@ -113,12 +113,12 @@ func TestRetiredKeyspaceEnds(t *testing.T) {
 	if m.keyspaceBytes.Load() == 0 {
 		t.Error("its rows do not count")
 	}
-	m.wantError(AbandonKeyspace(id), ErrKeyspaceNotFound) // may arrive late, for a restore that has already ended
+	m.wantError(AbortImport(id), ErrKeyspaceNotFound) // may arrive late, for a restore that has already ended
 	m.wantError(PurgeKeyspace(&KeyspaceInfo{ID: id, DeletedAt: 999}), ErrKeyspaceNotFound)
-	m.must(PurgeKeyspace(m.FindRetired(id).Info()))
-	m.wantError(ReviveKeyspace(id, "one"), ErrKeyspaceNotFound)
+	m.must(PurgeKeyspace(m.FindSoftDeleted(id).Info()))
+	m.wantError(UndeleteKeyspace(id, "one"), ErrKeyspaceNotFound)
 	m.settle()
-	if n := m.keyspaceBytes.Load(); n != 0 || !m.Deleted(id) || len(m.Retired()) != 0 {
+	if n := m.keyspaceBytes.Load(); n != 0 || !m.Deleted(id) || len(m.SoftDeleted()) != 0 {
 		t.Errorf("%d bytes are counted, or it is still there", n)
 	}
 	from := engine.Prefix(id).Key()
@@ -134,23 +134,23 @@ func TestRetiredKeyspaceEnds(t *testing.T) {
 
 // Clients of a name may have seen revisions of every keyspace that had it, so only the last one may be
 // undeleted under it.
-func TestRetiredKeyspaceTakesNoUsedName(t *testing.T) {
+func TestUndeleteRejectsReusedName(t *testing.T) {
 	dir := t.TempDir()
 	m := openMachine(t, memory.Opener{}, dir)
 	m.bootstrap()
 	m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
 	first := m.Find("one").ID()
-	m.must(RetireKeyspace(first, 5, deletedAt))
+	m.must(SoftDeleteKeyspace(first, 5, deletedAt))
 	m.must(CreateKeyspace("one", KeyspaceSettings{}, true))
 	second := m.Find("one").ID()
-	m.must(OpenKeyspace(second))
-	m.must(RetireKeyspace(second, 9, deletedAt))
-	m.wantError(ReviveKeyspace(first, "one"), ErrFormerName)
-	m.must(ReviveKeyspace(second, "one"))
-	m.must(ReviveKeyspace(first, "another"))
-	m.must(RetireKeyspace(first, 6, deletedAt))
-	m.must(ReviveKeyspace(first, "third"))
-	m.must(RetireKeyspace(first, 7, deletedAt))
+	m.must(FinishImport(second))
+	m.must(SoftDeleteKeyspace(second, 9, deletedAt))
+	m.wantError(UndeleteKeyspace(first, "one"), ErrFormerName)
+	m.must(UndeleteKeyspace(second, "one"))
+	m.must(UndeleteKeyspace(first, "another"))
+	m.must(SoftDeleteKeyspace(first, 6, deletedAt))
+	m.must(UndeleteKeyspace(first, "third"))
+	m.must(SoftDeleteKeyspace(first, 7, deletedAt))
 	check := func() {
 		t.Helper()
 		for name, want := range map[string]int64{"one": 9, "another": 6, "third": 7} {
@@ -175,7 +175,7 @@ func TestRetiredKeyspaceTakesNoUsedName(t *testing.T) {
 }
 
 // If one entry undeletes a keyspace and deletes it again, readers never see it.
-func TestKeyspaceThatIsBackAndGoneIsNotSeen(t *testing.T) {
+func TestUndeleteThenDeleteIsNeverVisible(t *testing.T) {
 	m := newMachine(t)
 	var seen atomic.Bool
 	var reader sync.WaitGroup
@@ -184,7 +184,7 @@ func TestKeyspaceThatIsBackAndGoneIsNotSeen(t *testing.T) {
 	defer stop()
 	reader.Go(func() {
 		for ctx.Err() == nil {
-			if slices.ContainsFunc(m.Keyspaces(), func(k *Keyspace) bool { return k.BackAt() != 0 }) {
+			if slices.ContainsFunc(m.Keyspaces(), func(k *Keyspace) bool { return k.UndeleteIndex() != 0 }) {
 				seen.Store(true)
 			}
 		}
@@ -193,8 +193,8 @@ func TestKeyspaceThatIsBackAndGoneIsNotSeen(t *testing.T) {
 		name := fmt.Sprint("k", round)
 		m.must(CreateKeyspace(name, KeyspaceSettings{}, false))
 		id := m.Find(name).ID()
-		m.must(RetireKeyspace(id, 1, deletedAt))
-		for _, r := range m.runAll(ReviveKeyspace(id, name), DeleteKeyspace(id)).Entries[0].Results {
+		m.must(SoftDeleteKeyspace(id, 1, deletedAt))
+		for _, r := range m.runAll(UndeleteKeyspace(id, name), DeleteKeyspace(id)).Entries[0].Results {
 			if r.Err != nil {
 				t.Fatal(r.Err)
 			}
@@ -206,7 +206,7 @@ func TestKeyspaceThatIsBackAndGoneIsNotSeen(t *testing.T) {
 }
 
 // A move does not complete after the keyspace was deleted and undeleted.
-func TestRetiredKeyspaceDoesNotMove(t *testing.T) {
+func TestSoftDeleteAbortsMove(t *testing.T) {
 	m := openMachineOf(t, testEngines()["memory"], t.TempDir(), Options{Group: FirstGroup})
 	m.bootstrap()
 	m.must(AddGroup(2))
@@ -215,59 +215,59 @@ func TestRetiredKeyspaceDoesNotMove(t *testing.T) {
 	m.must(MoveKeyspace(id, 2))
 	target := m.Target(id).ID()
 	m.must(FreezeKeyspace(id, target, true))
-	m.must(RetireKeyspace(id, 5, deletedAt))
-	m.must(ReviveKeyspace(id, "one"))
+	m.must(SoftDeleteKeyspace(id, 5, deletedAt))
+	m.must(UndeleteKeyspace(id, "one"))
 	m.wantError(SwitchKeyspace(target, 0), ErrKeyspaceNotFound)
-	if r := m.in(id, KindPut, put("a", "x")); r.Err != nil {
+	if r := m.runIn(id, KindPut, put("a", "x")); r.Err != nil {
 		t.Errorf("it takes no puts: %v", r.Err)
 	}
 }
 
 // In its own Raft group, a keyspace follows the newest state of the first group seen so far.
-func TestShelvedKeyspace(t *testing.T) {
+func TestSoftDeletePlacement(t *testing.T) {
 	m := newMachine(t)
 	i := &KeyspaceInfo{ID: firstKeyspace, Name: "one"}
 	m.must(PlaceKeyspace(5, i))
 	m.fillSome(i.ID)
-	before := answer(t, m.Find("one"))
+	before := clientView(t, m.Find("one"))
 	deleted := *i
 	deleted.DeletedAt = 7
-	m.must(ShelveKeyspace(10, &deleted))
-	if m.Find("one") != nil || m.FindRetired(i.ID) == nil {
+	m.must(SoftDeletePlacement(10, &deleted))
+	if m.Find("one") != nil || m.FindSoftDeleted(i.ID) == nil {
 		t.Error("it is not retired")
 	}
-	m.wantError(PlaceKeyspace(9, i), ErrOldPlacement)
+	m.wantError(PlaceKeyspace(9, i), ErrStalePlacement)
 	i.Name = "other"
 	m.must(PlaceKeyspace(11, i))
-	m.wantError(ShelveKeyspace(10, &deleted), ErrOldPlacement)
-	if now := answer(t, m.Find("other")); now != before {
+	m.wantError(SoftDeletePlacement(10, &deleted), ErrStalePlacement)
+	if now := clientView(t, m.Find("other")); now != before {
 		t.Errorf("it had\n%s\nand has\n%s", before, now)
 	}
-	m.must(ShelveKeyspace(12, &deleted))
-	m.must(DisplaceKeyspace(13, i.ID))
+	m.must(SoftDeletePlacement(12, &deleted))
+	m.must(RemovePlacement(13, i.ID))
 	m.settle()
-	if n := m.keyspaceBytes.Load(); n != 0 || len(m.Retired()) != 0 {
+	if n := m.keyspaceBytes.Load(); n != 0 || len(m.SoftDeleted()) != 0 {
 		t.Errorf("%d bytes are left", n)
 	}
 }
 
 // If one entry soft-deletes and undeletes a keyspace, the undelete is rejected, however the entries are
 // batched.
-func TestRetireAndReviveAtOnce(t *testing.T) {
+func TestSoftDeleteAndUndeleteInOneEntry(t *testing.T) {
 	m := newMachine(t)
 	m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
 	id := m.Find("one").ID()
 	write := command(t, KindPut, put("a", "x"))
 	write.Keyspace = id
-	out := m.runAll(write, RetireKeyspace(id, 2, deletedAt), ReviveKeyspace(id, "one"))
+	out := m.runAll(write, SoftDeleteKeyspace(id, 2, deletedAt), UndeleteKeyspace(id, "one"))
 	if err := out.Entries[0].Results[2].Err; !errors.Is(err, ErrKeyspaceMoving) {
 		t.Errorf("got %v", err)
 	}
-	m.must(ReviveKeyspace(id, "one"))
+	m.must(UndeleteKeyspace(id, "one"))
 	index, term := m.Applied()
 	out = m.apply(
-		Entry{Index: index + 1, Term: term, Commands: []Command{write, RetireKeyspace(id, 3, deletedAt)}},
-		Entry{Index: index + 2, Term: term, Commands: []Command{ReviveKeyspace(id, "one"), write}},
+		Entry{Index: index + 1, Term: term, Commands: []Command{write, SoftDeleteKeyspace(id, 3, deletedAt)}},
+		Entry{Index: index + 2, Term: term, Commands: []Command{UndeleteKeyspace(id, "one"), write}},
 	)
 	if err := out.Entries[1].Results[1].Err; err != nil {
 		t.Error(err)

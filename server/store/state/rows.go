@@ -106,7 +106,7 @@ func putAlarm(b *engine.Batch, prefix engine.Prefix, a alarm, on bool) {
 }
 
 // storedState is the decoded content of the state rows.
-type stored struct {
+type storedState struct {
 	index, term uint64
 	// rev is the latest revision at index, or 0 if it was not recorded. If the MVCC rows end before rev, data
 	// has been lost.
@@ -117,15 +117,15 @@ type stored struct {
 }
 
 // loadState reads all state rows under prefix. The error wraps engine.ErrCorrupt if a row cannot be decoded.
-func load(r engine.Reader, prefix engine.Prefix) (*stored, error) {
+func loadState(r engine.Reader, prefix engine.Prefix) (*storedState, error) {
 	if err := checkLevel(r, prefix); err != nil {
 		return nil, fmt.Errorf("read state: %w", err)
 	}
-	s := &stored{}
+	s := &storedState{}
 	from := rowKey(prefix, "")
 	err := r.Scan(engine.Meta, from, engine.PrefixEnd(from), func(key, value []byte) (bool, error) {
 		name := key[len(from):]
-		if err := s.row(name, value); err != nil {
+		if err := s.decodeRow(name, value); err != nil {
 			return false, fmt.Errorf("row %q: %w: %w", name, err, engine.ErrCorrupt)
 		}
 		return true, nil
@@ -138,7 +138,7 @@ func load(r engine.Reader, prefix engine.Prefix) (*stored, error) {
 }
 
 // decodeRow adds one stored row. Rows arrive in key order, so the ID lists end up sorted.
-func (s *stored) row(name, value []byte) error {
+func (s *storedState) decodeRow(name, value []byte) error {
 	id := decoder{b: name}
 	v := decoder{b: value}
 	withRev := string(name) == rowApplied && len(value) > 0 && value[0] == appliedVersion
@@ -189,7 +189,7 @@ func (s *stored) row(name, value []byte) error {
 		s.alarms = append(s.alarms, a)
 	case bytes.HasPrefix(name, []byte(rowKeyspace)):
 		id.take(len(rowKeyspace))
-		s.catalog.row(&id, &v)
+		s.catalog.decodeRow(&id, &v)
 	default:
 		return fmt.Errorf("%w: unknown row name", ErrFormat)
 	}

@@ -52,7 +52,7 @@ type SettingsChange struct {
 }
 
 // ApplyTo returns s with the change applied.
-func (c SettingsChange) Of(s KeyspaceSettings) KeyspaceSettings {
+func (c SettingsChange) ApplyTo(s KeyspaceSettings) KeyspaceSettings {
 	for _, n := range []struct {
 		from *int64
 		to   *int64
@@ -69,8 +69,8 @@ func (c SettingsChange) Of(s KeyspaceSettings) KeyspaceSettings {
 
 // These flags mark the presence of SettingsChange.ClientCA and SettingsChange.HistorySeconds.
 const (
-	changesClientCA = 8
-	changesHistory  = 16
+	flagChangeClientCA = 8
+	flagChangeHistory  = 16
 )
 
 // ChangeKeyspace returns the command that updates some settings of a keyspace. Because the update is partial,
@@ -90,11 +90,11 @@ func ChangeKeyspace(name string, c SettingsChange) Command {
 		}
 	}
 	if c.ClientCA != nil {
-		b[flags] |= changesClientCA
+		b[flags] |= flagChangeClientCA
 		b = appendBytes(b, c.ClientCA)
 	}
 	if c.HistorySeconds != nil {
-		b[flags] |= changesHistory
+		b[flags] |= flagChangeHistory
 		b = binary.BigEndian.AppendUint64(b, uint64(*c.HistorySeconds))
 	}
 	return Command{Kind: KindKeyspaceChange, Body: b}
@@ -102,7 +102,7 @@ func ChangeKeyspace(name string, c SettingsChange) Command {
 
 func (d *decoder) settingsChange() (c SettingsChange) {
 	flags := d.byte()
-	if flags >= 2*changesHistory {
+	if flags >= 2*flagChangeHistory {
 		d.fail("unknown settings flags %#x", flags)
 	}
 	for i, n := range []**int64{&c.QuotaBytes, &c.RequestsPerSecond, &c.Watchers} {
@@ -111,10 +111,10 @@ func (d *decoder) settingsChange() (c SettingsChange) {
 			*n = &value
 		}
 	}
-	if flags&changesClientCA != 0 {
+	if flags&flagChangeClientCA != 0 {
 		c.ClientCA = append([]byte{}, d.bytes()...)
 	}
-	if flags&changesHistory != 0 {
+	if flags&flagChangeHistory != 0 {
 		seconds := int64(d.uint64())
 		c.HistorySeconds = &seconds
 	}
@@ -123,14 +123,14 @@ func (d *decoder) settingsChange() (c SettingsChange) {
 
 func (a *applier) changeKeyspace(d *decoder) error {
 	name, c := string(d.bytes()), d.settingsChange()
-	if err := d.ended(); err != nil {
+	if err := d.endCommand(); err != nil {
 		return err
 	}
-	k := a.named(name)
+	k := a.findByName(name)
 	if k == nil {
 		return ErrKeyspaceNotFound
 	}
-	a.putSettings(k, c.Of(k.Info().Settings))
+	a.putSettings(k, c.ApplyTo(k.Info().Settings))
 	return nil
 }
 
@@ -142,10 +142,10 @@ func SetKeyspace(name string, s KeyspaceSettings) Command {
 
 func (a *applier) setKeyspace(d *decoder) (proto.Message, error) {
 	name, s := string(d.bytes()), d.settings()
-	if err := d.ended(); err != nil {
+	if err := d.endCommand(); err != nil {
 		return nil, err
 	}
-	k := a.named(name)
+	k := a.findByName(name)
 	if k == nil {
 		return nil, ErrKeyspaceNotFound
 	}

@@ -42,13 +42,13 @@ func (k *Keyspace) Snapshot() (*Snapshot, error) {
 	if err != nil {
 		return nil, fmt.Errorf("snapshot engine: %w", err)
 	}
-	s, err := load(view, k.group.Prefix())
+	s, err := loadState(view, k.group.Prefix())
 	if err == nil && k.id != DefaultKeyspace {
 		// A tenant may download this snapshot, but must not learn the members.
 		s.cluster.members, s.cluster.removed = nil, nil
-		var own *stored
-		if own, err = load(view, k.prefix); err == nil {
-			s.alarms = own.alarms
+		var keyspaceRows *storedState
+		if keyspaceRows, err = loadState(view, k.prefix); err == nil {
+			s.alarms = keyspaceRows.alarms
 		}
 	}
 	if err != nil {
@@ -68,7 +68,7 @@ func (k *Keyspace) Snapshot() (*Snapshot, error) {
 // ReadApplied returns the stored applied index of a Raft group without opening its state machine. It fails if
 // this version cannot read the state.
 func ReadApplied(r engine.Reader, g GroupID) (index uint64, err error) {
-	s, err := load(r, g.Prefix())
+	s, err := loadState(r, g.Prefix())
 	if err != nil {
 		return 0, err
 	}

@@ -28,7 +28,7 @@ func (m *testMachine) rowsOf(id KeyspaceID) (n int) {
 }
 
 // manyRows returns a chunk with one put per revision.
-func manyRows(t testing.TB, first, n int) (f Filling) {
+func manyRows(t testing.TB, first, n int) (f ImportChunk) {
 	t.Helper()
 	for rev := int64(first + 2); len(f.Revisions) < n; rev++ {
 		row, err := proto.Marshal(&mvccpb.KeyValue{Key: fmt.Append(nil, rev), CreateRevision: rev, ModRevision: rev, Version: 1})
@@ -43,7 +43,7 @@ func manyRows(t testing.TB, first, n int) (f Filling) {
 
 // No entry or step removes more than a few rows of a deleted keyspace, however it was populated. The purge
 // resumes after a restart, and the name can be reused.
-func TestRemovalInSteps(t *testing.T) {
+func TestPurgeIsIncremental(t *testing.T) {
 	const rows, stepRows = 2000, 100
 	ways := map[string]func(m *testMachine) (KeyspaceID, Command){
 		"deleted": func(m *testMachine) (KeyspaceID, Command) {
@@ -66,9 +66,9 @@ func TestRemovalInSteps(t *testing.T) {
 			m.must(CreateKeyspace("one", KeyspaceSettings{}, true))
 			id := m.Find("one").ID()
 			for first := 0; first < rows; first += 100 {
-				m.must(FillKeyspace(id, manyRows(m.t, first, 100)))
+				m.must(ImportRows(id, manyRows(m.t, first, 100)))
 			}
-			return id, AbandonKeyspace(id)
+			return id, AbortImport(id)
 		},
 	}
 	for name, opener := range testEngines() {
@@ -100,7 +100,7 @@ func TestRemovalInSteps(t *testing.T) {
 							t.Fatal(err)
 						}
 					})
-					if r := m.in(again, KindPut, put("a", fmt.Sprint(n))); r.Err != nil {
+					if r := m.runIn(again, KindPut, put("a", fmt.Sprint(n))); r.Err != nil {
 						t.Fatal(r.Err)
 					}
 					if n == 5 {
@@ -113,8 +113,8 @@ func TestRemovalInSteps(t *testing.T) {
 						m = openMachine(t, opener, dir)
 					}
 				}
-				if left > 0 || len(m.gone) > 0 {
-					t.Errorf("%d rows are left, and %d marks", left, len(m.gone))
+				if left > 0 || len(m.purgeQueue) > 0 {
+					t.Errorf("%d rows are left, and %d marks", left, len(m.purgeQueue))
 				}
 				if r, err := m.Find("one").Range(&pb.RangeRequest{Key: []byte("a")}); err != nil || r.Count != 1 {
 					t.Errorf("the new keyspace has %v, %v", r, err)

@@ -24,10 +24,10 @@ func (a *applier) txn(body []byte) (proto.Message, error) {
 	if err := a.checkAlarms(txn.HasPut(r)); err != nil {
 		return nil, err
 	}
-	if err := a.auth.CheckTxn(a.by, r, a.leaseKeys); err != nil {
+	if err := a.auth.CheckTxn(a.caller, r, a.leaseKeys); err != nil {
 		return nil, err
 	}
-	c := a.begin()
+	c := a.beginWrite()
 	defer c.end()
 	b, err := txn.ChooseBranch(c.w, r)
 	if err != nil {
@@ -37,7 +37,7 @@ func (a *applier) txn(body []byte) (proto.Message, error) {
 	if err := c.checkBranch(b, &deletes); err != nil {
 		return nil, err
 	}
-	resp, err := c.branch(b)
+	resp, err := c.executeBranch(b)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (a *applier) txn(body []byte) (proto.Message, error) {
 
 // checkBranch validates the operations of a branch against the state before the transaction. It collects the
 // deletes seen so far in deletes.
-func (c *change) checkBranch(b *txn.Branch, deletes *[]*pb.DeleteRangeRequest) error {
+func (c *writeTxn) checkBranch(b *txn.Branch, deletes *[]*pb.DeleteRangeRequest) error {
 	nested := b.Nested
 	for _, op := range b.Ops {
 		var err error
@@ -72,10 +72,10 @@ func (c *change) checkBranch(b *txn.Branch, deletes *[]*pb.DeleteRangeRequest) e
 // checkTxnPut is like checkPut, but also rejects reusing the value or lease of a key that the transaction has
 // already deleted. The RPC layer rejects such requests as duplicate keys; this check guarantees that none is
 // ever partially executed.
-func (c *change) checkTxnPut(r *pb.PutRequest, deletes []*pb.DeleteRangeRequest) error {
+func (c *writeTxn) checkTxnPut(r *pb.PutRequest, deletes []*pb.DeleteRangeRequest) error {
 	if r.IgnoreValue || r.IgnoreLease {
 		for _, d := range deletes {
-			if covers(d.Key, d.RangeEnd, r.Key) {
+			if rangeContains(d.Key, d.RangeEnd, r.Key) {
 				return ErrKeyNotFound
 			}
 		}
@@ -84,7 +84,7 @@ func (c *change) checkTxnPut(r *pb.PutRequest, deletes []*pb.DeleteRangeRequest)
 }
 
 // rangeContains reports whether key is in the range, using etcd's conventions for the range end.
-func covers(from, end, key []byte) bool {
+func rangeContains(from, end, key []byte) bool {
 	switch {
 	case len(end) == 0:
 		return bytes.Equal(from, key)
@@ -95,12 +95,12 @@ func covers(from, end, key []byte) bool {
 }
 
 // executeBranch executes the operations of a branch that checkBranch accepted.
-func (c *change) branch(b *txn.Branch) (*pb.TxnResponse, error) {
+func (c *writeTxn) executeBranch(b *txn.Branch) (*pb.TxnResponse, error) {
 	resp := txn.NewResponse(b)
 	nested := b.Nested
 	for i, op := range b.Ops {
 		if op.GetRequestTxn() != nil {
-			inner, err := c.branch(nested[0])
+			inner, err := c.executeBranch(nested[0])
 			if err != nil {
 				return nil, err
 			}
@@ -108,7 +108,7 @@ func (c *change) branch(b *txn.Branch) (*pb.TxnResponse, error) {
 			resp.Responses[i] = txnOp(inner)
 			continue
 		}
-		r, err := c.op(op)
+		r, err := c.executeOp(op)
 		if err != nil {
 			return nil, err
 		}
@@ -119,11 +119,11 @@ func (c *change) branch(b *txn.Branch) (*pb.TxnResponse, error) {
 
 // executeOp executes one operation of a transaction. Earlier operations cannot be rolled back, so a failure
 // must not look like a command error.
-func (c *change) op(op *pb.RequestOp) (*pb.ResponseOp, error) {
+func (c *writeTxn) executeOp(op *pb.RequestOp) (*pb.ResponseOp, error) {
 	switch o := op.Request.(type) {
 	case *pb.RequestOp_RequestRange:
 		r := &pb.RangeResponse{Header: c.header()}
-		if err := c.read(o.RequestRange, r); err != nil {
+		if err := c.readForResponse(o.RequestRange, r); err != nil {
 			return nil, fmt.Errorf("range in a validated transaction: %s", err)
 		}
 		return txn.RangeOp(r), nil

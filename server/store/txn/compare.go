@@ -22,7 +22,7 @@ type Branch struct {
 // ChooseBranch evaluates the compares of a transaction, and recursively those of the transactions nested in
 // the chosen branch.
 func ChooseBranch(from Reader, t *pb.TxnRequest) (*Branch, error) {
-	ok, err := allHold(from, t.Compare)
+	ok, err := evalCompares(from, t.Compare)
 	if err != nil {
 		return nil, err
 	}
@@ -44,9 +44,9 @@ func ChooseBranch(from Reader, t *pb.TxnRequest) (*Branch, error) {
 	return b, nil
 }
 
-func allHold(from Reader, compares []*pb.Compare) (bool, error) {
+func evalCompares(from Reader, compares []*pb.Compare) (bool, error) {
 	for _, c := range compares {
-		if ok, err := holds(from, c); err != nil || !ok {
+		if ok, err := evalCompare(from, c); err != nil || !ok {
 			return false, err
 		}
 	}
@@ -55,26 +55,26 @@ func allHold(from Reader, compares []*pb.Compare) (bool, error) {
 
 // evalCompare reports whether a compare holds for every key in its range. An empty range is compared as one
 // key whose fields are zero, except that a value compare fails: a missing value is not an empty one.
-func holds(from Reader, c *pb.Compare) (bool, error) {
+func evalCompare(from Reader, c *pb.Compare) (bool, error) {
 	if w, ok := from.(*mvcc.Writer); ok && c.Target != pb.Compare_VALUE {
 		all := true
 		found := w.EachKey(c.Key, c.RangeEnd, func(kv *mvccpb.KeyValue) bool {
-			all = holdsFor(c, kv)
+			all = compareKV(c, kv)
 			return all
 		})
-		return all && (found || holdsFor(c, &mvccpb.KeyValue{})), nil
+		return all && (found || compareKV(c, &mvccpb.KeyValue{})), nil
 	}
-	o := mvcc.RangeOptions{KeysOnly: needsKeyOnly(c.Target), Limit: ComparePageSize, Uncounted: true}
+	o := mvcc.RangeOptions{KeysOnly: needsKeyOnly(c.Target), Limit: ComparePageSize, SkipCount: true}
 	for key := c.Key; ; {
 		res, err := from.Range(key, c.RangeEnd, o)
 		if err != nil {
 			return false, fmt.Errorf("compare: %w", err)
 		}
 		if len(res.KVs) == 0 && bytes.Equal(key, c.Key) {
-			return c.Target != pb.Compare_VALUE && holdsFor(c, &mvccpb.KeyValue{}), nil
+			return c.Target != pb.Compare_VALUE && compareKV(c, &mvccpb.KeyValue{}), nil
 		}
 		for _, kv := range res.KVs {
-			if !holdsFor(c, kv) {
+			if !compareKV(c, kv) {
 				return false, nil
 			}
 		}
@@ -93,7 +93,7 @@ func needsKeyOnly(t pb.Compare_CompareTarget) bool {
 	return t == pb.Compare_VERSION || t == pb.Compare_CREATE || t == pb.Compare_MOD
 }
 
-func holdsFor(c *pb.Compare, kv *mvccpb.KeyValue) bool {
+func compareKV(c *pb.Compare, kv *mvccpb.KeyValue) bool {
 	var order int
 	switch c.Target {
 	case pb.Compare_VALUE:

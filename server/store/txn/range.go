@@ -30,20 +30,20 @@ func Range(from Reader, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	kvs := Arrange(filterKVs(res.KVs, r), r)
+	kvs := SortAndStrip(filterKVs(res.KVs, r), r)
 	resp := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: res.Rev}, Count: res.Count}
 	if r.Limit > 0 && int64(len(kvs)) > r.Limit {
 		all := len(kvs)
 		kvs, resp.More = kvs[:r.Limit], true
 		if all > 2*len(kvs) {
-			kvs = cloned(kvs) // release the memory shared with the dropped pairs
+			kvs = cloneKVs(kvs) // release the memory shared with the dropped pairs
 		}
 	}
 	resp.Kvs = kvs
 	return resp, nil
 }
 
-func cloned(kvs []*mvccpb.KeyValue) []*mvccpb.KeyValue {
+func cloneKVs(kvs []*mvccpb.KeyValue) []*mvccpb.KeyValue {
 	out := make([]*mvccpb.KeyValue, len(kvs))
 	for i, kv := range kvs {
 		out[i] = proto.CloneOf(kv)
@@ -65,7 +65,7 @@ func ReadsKeysOnly(r *pb.RangeRequest) bool {
 
 // SortAndStrip sorts key-ordered pairs as the request specifies, and strips values that were read only for
 // sorting.
-func Arrange(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
+func SortAndStrip(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
 	kvs = sortKVs(kvs, r)
 	if r.KeysOnly && !ReadsKeysOnly(r) {
 		return withoutValues(kvs)
@@ -100,14 +100,14 @@ func filterKVs(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
 	if !hasRevisionFilter(r) {
 		return kvs
 	}
-	kept := make([]*mvccpb.KeyValue, 0, len(kvs))
+	matches := make([]*mvccpb.KeyValue, 0, len(kvs))
 	for _, kv := range kvs {
 		if between(kv.ModRevision, r.MinModRevision, r.MaxModRevision) &&
 			between(kv.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision) {
-			kept = append(kept, kv)
+			matches = append(matches, kv)
 		}
 	}
-	return kept
+	return matches
 }
 
 // between reports whether low <= rev <= high. A bound of 0 is ignored.

@@ -11,9 +11,9 @@ import (
 )
 
 // staticSource is a Source whose history is never read.
-type still struct{ Source }
+type staticSource struct{ Source }
 
-func (still) Rev() int64 { return 1 }
+func (staticSource) Rev() int64 { return 1 }
 
 // benchRun is how many revisions are published together.
 const benchRun = 16
@@ -23,7 +23,7 @@ const benchRun = 16
 func BenchmarkPublish(b *testing.B) {
 	for _, c := range []struct{ streams, watchers, matching int }{{1, 1, 1}, {100, 1000, 1000}, {1000, 1000, 1000}, {100, 10_000, 100}} {
 		b.Run(fmt.Sprintf("streams=%d/watchers=%d/matching=%d", c.streams, c.watchers, c.matching), func(b *testing.B) {
-			h := NewHub(still{}, Options{})
+			h := NewHub(staticSource{}, Options{})
 			defer h.Close()
 			var left atomic.Int64
 			all := make(chan struct{}, 1)

@@ -13,7 +13,7 @@ func TestOutboxesShareABudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const streams, revisions, valueBytes, budget = 20, 30, 400, 4000
 		st := newStore()
-		h := NewHub(st, Options{OutboxesBytes: budget, ReplayBytes: 1 << 20, ReplaysBytes: 1})
+		h := NewHub(st, Options{TotalOutboxBytes: budget, ReplayBytes: 1 << 20, TotalReplayBytes: 1})
 		var clients []*client
 		for i := range streams {
 			c := connect(t, h)
@@ -33,8 +33,8 @@ func TestOutboxesShareABudget(t *testing.T) {
 				t.Fatalf("%d bytes wait after round %d", got, r)
 			}
 		}
-		if h.Stats().Lagging != streams {
-			t.Errorf("%d of %d streams lag", h.Stats().Lagging, streams)
+		if h.Stats().Unsynced != streams {
+			t.Errorf("%d of %d streams lag", h.Stats().Unsynced, streams)
 		}
 		for _, c := range clients[1:] {
 			for r := 0; r < revisions; {
@@ -59,7 +59,7 @@ func TestOutboxesShareABudget(t *testing.T) {
 func TestSharedEventsCountOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
-		h := NewHub(st, Options{OutboxesBytes: 5000})
+		h := NewHub(st, Options{TotalOutboxBytes: 5000})
 		for range 50 {
 			c := connect(t, h)
 			c.create(Request{Key: []byte("k")})
@@ -69,19 +69,19 @@ func TestSharedEventsCountOnce(t *testing.T) {
 			publish(h, st.write(put("k", strings.Repeat("v", 400))))
 			synctest.Wait()
 		}
-		if st := h.Stats(); st.Lagging != 0 || h.unsent.Load() > 5000 {
-			t.Errorf("%d streams lag, %d bytes wait", st.Lagging, h.unsent.Load())
+		if st := h.Stats(); st.Unsynced != 0 || h.unsent.Load() > 5000 {
+			t.Errorf("%d streams lag, %d bytes wait", st.Unsynced, h.unsent.Load())
 		}
 	})
 }
 
 // Stalled clients of one keyspace do not make the watchers of another keyspace unsynced.
-func TestOtherHubsHaveRoom(t *testing.T) {
+func TestStalledHubDoesNotStarveOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit, valueBytes, streams = 1 << 20, 200 << 10, 10
 		stuck, busy := newStore(), newStore()
-		h := NewHub(stuck, Options{OutboxesBytes: limit, ReplayBytes: 1 << 20, ReplaysBytes: 1})
-		other := h.Beside(busy)
+		h := NewHub(stuck, Options{TotalOutboxBytes: limit, ReplayBytes: 1 << 20, TotalReplayBytes: 1})
+		other := h.NewSibling(busy)
 		for i := range streams {
 			c := connect(t, h)
 			c.create(Request{Key: fmt.Appendf(nil, "k%d", i)})
@@ -100,7 +100,7 @@ func TestOtherHubsHaveRoom(t *testing.T) {
 			publish(other, busy.write(put("k", "v")))
 			synctest.Wait()
 		}
-		if other.Stats().Lagging != 0 {
+		if other.Stats().Unsynced != 0 {
 			t.Error("a client of another keyspace lags with it")
 		}
 	})

@@ -10,15 +10,15 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// deletingStore is a store whose history fails with ErrDeleting for the first few reads.
-type unfinished struct {
+// deletingStore is a store whose history fails with ErrDeletePending for the first few reads.
+type deletingStore struct {
 	*store
 	refusals atomic.Int32
 }
 
-func (u *unfinished) History(from, to int64, maxBytes, largeBytes int, wanted mvcc.Wanted, fn func(int64, []*mvccpb.Event) error) (int64, error) {
+func (u *deletingStore) History(from, to int64, maxBytes, largeBytes int, wanted mvcc.HistoryFilter, fn func(int64, []*mvccpb.Event) error) (int64, error) {
 	if u.refusals.Add(-1) >= 0 {
-		return from, mvcc.ErrDeleting
+		return from, mvcc.ErrDeletePending
 	}
 	return u.store.History(from, to, maxBytes, largeBytes, wanted, fn)
 }
@@ -39,7 +39,7 @@ func TestLargeDeleteIsReplayed(t *testing.T) {
 		"a range after it": {Request{Key: []byte("d"), End: []byte{0}}, "0@3 d=1/3"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			st := &unfinished{store: newStore()}
+			st := &deletingStore{store: newStore()}
 			st.refusals.Store(3)
 			h := NewHub(st, Options{})
 			client := connect(t, h)
@@ -47,7 +47,7 @@ func TestLargeDeleteIsReplayed(t *testing.T) {
 			client.want("0@1 created")
 
 			before, large := st.write(put("b", "1"), put("c", "1")), st.write(del("b"), del("c"), put("d", "1"))
-			large = state.RevisionEvents{Rev: large.Rev, Events: large.Events[2:], Deletions: []mvcc.Deletion{{From: []byte("b"), To: []byte("d"), Keys: 2}}}
+			large = state.RevisionEvents{Rev: large.Rev, Events: large.Events[2:], LargeDeletes: []mvcc.LargeDelete{{From: []byte("b"), To: []byte("d"), Keys: 2}}}
 			publish(h, before, large, st.write(put("b", "2")))
 			client.want(c.want)
 			if replayed := st.refusals.Load() < 3; replayed == (string(c.r.Key) == "d" || c.r.NoDelete) {

@@ -16,22 +16,22 @@ type Events struct {
 	// bytes is the approximate memory usage of List.
 	bytes int
 	// memory accounts for the batch's memory. It is nil for replayed events.
-	memory *runMemory
+	memory *batchMemory
 
-	once  sync.Once
-	coded []byte
+	once    sync.Once
+	encoded []byte
 }
 
 // Encoded returns the result of calling encode on the events. Only the first call encodes them; later calls
 // share the result.
-func (e *Events) Coded(encode func([]*mvccpb.Event) []byte) []byte {
+func (e *Events) Encoded(encode func([]*mvccpb.Event) []byte) []byte {
 	e.once.Do(func() {
-		e.coded = encode(e.List)
+		e.encoded = encode(e.List)
 		if e.memory != nil {
-			e.memory.grow(len(e.coded))
+			e.memory.grow(len(e.encoded))
 		}
 	})
-	return e.coded
+	return e.encoded
 }
 
 // positions is an ascending list of indexes into a batch's events. It does not allocate while the indexes are
@@ -71,17 +71,17 @@ func (p *positions) selectFrom(list []*mvccpb.Event) []*mvccpb.Event {
 }
 
 // eventBatch holds the events of one or more revisions that are published together.
-type run struct {
-	first        int64 // the first revision
-	withPrevs    []*mvccpb.Event
-	withoutPrevs []*mvccpb.Event // built on first use
-	memory       *runMemory      // nil for a replay
+type eventBatch struct {
+	first         int64 // the first revision
+	withPrevKV    []*mvccpb.Event
+	withoutPrevKV []*mvccpb.Event // built on first use
+	memory        *batchMemory    // nil for a replay
 	// missingPrevKVs is true if some events in withPrevKV lack their previous value.
-	lacksPrevs bool
+	missingPrevKVs bool
 }
 
-func newRun(revs []state.RevisionEvents) *run {
-	r := &run{first: revs[0].Rev, withPrevs: revs[0].Events, lacksPrevs: revs[0].NoPrevValues}
+func newEventBatch(revs []state.RevisionEvents) *eventBatch {
+	r := &eventBatch{first: revs[0].Rev, withPrevKV: revs[0].Events, missingPrevKVs: revs[0].NoPrevValues}
 	if len(revs) == 1 {
 		return r
 	}
@@ -89,17 +89,17 @@ func newRun(revs []state.RevisionEvents) *run {
 	for i := range revs {
 		events += len(revs[i].Events)
 	}
-	r.withPrevs = make([]*mvccpb.Event, 0, events)
+	r.withPrevKV = make([]*mvccpb.Event, 0, events)
 	for i := range revs {
-		r.lacksPrevs = r.lacksPrevs || revs[i].NoPrevValues
-		r.withPrevs = append(r.withPrevs, revs[i].Events...)
+		r.missingPrevKVs = r.missingPrevKVs || revs[i].NoPrevValues
+		r.withPrevKV = append(r.withPrevKV, revs[i].Events...)
 	}
 	return r
 }
 
 // offer adds the events for one watcher of the group to its stream's outbox, or to its tail. It returns false
 // if that buffer is full.
-func (r *run) offer(g *group, w *watcher) bool {
+func (r *eventBatch) offer(g *watcherGroup, w *watcher) bool {
 	evs := g.shared[w.variant()]
 	if evs == nil {
 		evs = r.share(w.filter(g.matches.selectFrom(r.allFor(w))))
@@ -113,7 +113,7 @@ func (r *run) offer(g *group, w *watcher) bool {
 }
 
 // share wraps a list of events so that all watchers with the same filters can share it.
-func (r *run) share(list []*mvccpb.Event) *Events {
+func (r *eventBatch) share(list []*mvccpb.Event) *Events {
 	return &Events{List: list, bytes: sizeBytes(list), memory: r.memory}
 }
 
@@ -130,17 +130,17 @@ func (e *Events) since(rev int64) *Events {
 }
 
 // allFor returns all events of the batch, with previous values if the watcher requested them.
-func (r *run) allFor(w *watcher) []*mvccpb.Event {
+func (r *eventBatch) allFor(w *watcher) []*mvccpb.Event {
 	if w.prevKV {
-		return r.withPrevs
+		return r.withPrevKV
 	}
-	if r.withoutPrevs == nil {
-		r.withoutPrevs = make([]*mvccpb.Event, len(r.withPrevs))
-		for i, ev := range r.withPrevs {
-			r.withoutPrevs[i] = dropPrev(ev)
+	if r.withoutPrevKV == nil {
+		r.withoutPrevKV = make([]*mvccpb.Event, len(r.withPrevKV))
+		for i, ev := range r.withPrevKV {
+			r.withoutPrevKV[i] = dropPrev(ev)
 		}
 	}
-	return r.withoutPrevs
+	return r.withoutPrevKV
 }
 
 // dropPrev returns ev without its previous value. The other fields are shared with ev.
@@ -153,23 +153,23 @@ func dropPrev(ev *mvccpb.Event) *mvccpb.Event {
 
 // batchMemory reference-counts the events of a published batch, which Publish and the outboxes use. Their
 // size counts toward Hub.unsent and Hub.ownUnsent until the last reference is released.
-type runMemory struct {
+type batchMemory struct {
 	hub   *Hub
 	bytes atomic.Int64
-	holds atomic.Int64
+	refs  atomic.Int64
 }
 
-func (p *runMemory) hold() { p.holds.Add(1) }
+func (p *batchMemory) retain() { p.refs.Add(1) }
 
 // grow accounts for n more bytes. The caller must hold a reference.
-func (p *runMemory) grow(n int) {
+func (p *batchMemory) grow(n int) {
 	p.bytes.Add(int64(n))
 	p.hub.unsent.Add(int64(n))
 	p.hub.ownUnsent.Add(int64(n))
 }
 
-func (p *runMemory) release() {
-	if p.holds.Add(-1) == 0 {
+func (p *batchMemory) release() {
+	if p.refs.Add(-1) == 0 {
 		p.hub.unsent.Add(-p.bytes.Load())
 		p.hub.ownUnsent.Add(-p.bytes.Load())
 	}

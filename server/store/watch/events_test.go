@@ -44,7 +44,7 @@ func (c *client) wantEvents(n int, want map[int64]string) {
 
 // Queued events for a watcher are sent as one response. They do not move past a reply to a request, and the
 // response size is limited.
-func TestWaitingEventsGoTogether(t *testing.T) {
+func TestQueuedEventsAreCoalesced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
 		h := NewHub(st, Options{})
@@ -66,7 +66,7 @@ func TestWaitingEventsGoTogether(t *testing.T) {
 		write("a", "7")
 		synctest.Wait()
 		for range 9 {
-			write("a", strings.Repeat("v", joinedBytes/8))
+			write("a", strings.Repeat("v", maxCoalescedBytes/8))
 		}
 		c.want("0@8 a=7/8")
 		sizes := [2]int{len((<-c.resp).Parts), len((<-c.resp).Parts)}
@@ -98,7 +98,7 @@ func TestEventsAreEncodedOnce(t *testing.T) {
 			}
 			go s.Run(t.Context(), nil, func(r Response) error {
 				for _, p := range r.Parts {
-					p.Coded(encode)
+					p.Encoded(encode)
 					<-sent
 				}
 				return nil
@@ -122,10 +122,10 @@ func TestEventsAreEncodedOnce(t *testing.T) {
 
 // Events are published without previous values if no watcher wants these at that time. A later
 // watcher that wants them gets the events by replay; the other watchers get them as published.
-func TestBareEventsAreReplayed(t *testing.T) {
+func TestEventsWithoutPrevKVAreReplayed(t *testing.T) {
 	st := newStore()
 	h := NewHub(st, Options{})
-	if h.WantsPrevs() {
+	if h.NeedsPrevKV() {
 		t.Error("nobody watches, and previous values are wanted")
 	}
 	publish(h, st.write(put("a", "1")))
@@ -134,7 +134,7 @@ func TestBareEventsAreReplayed(t *testing.T) {
 	full.create(Request{Key: []byte("a"), PrevKV: true})
 	plain.want("0@2 created")
 	full.want("0@2 created")
-	if !h.WantsPrevs() {
+	if !h.NeedsPrevKV() {
 		t.Error("previous values are not wanted")
 	}
 	bare := st.write(put("a", "2"))
@@ -143,7 +143,7 @@ func TestBareEventsAreReplayed(t *testing.T) {
 	plain.want("0@3 a=2/3")
 	full.want("0@3 a=2/3(was 1)")
 	full.close()
-	if err := full.s.Create(t.Context(), Request{}); err == nil || h.WantsPrevs() {
-		t.Errorf("the stream was closed (%v), and previous values are wanted: %t", err, h.WantsPrevs())
+	if err := full.s.Create(t.Context(), Request{}); err == nil || h.NeedsPrevKV() {
+		t.Errorf("the stream was closed (%v), and previous values are wanted: %t", err, h.NeedsPrevKV())
 	}
 }

@@ -26,8 +26,8 @@ type Source interface {
 	// History calls fn, in order, for each revision in [from, to] that has matching events. It stops after
 	// about maxBytes and returns the next revision to read. fn may retain the events. If the first revision
 	// has more than largeBytes of matching events, History may return mvcc.ErrLargeRevision, with that
-	// revision as next. After mvcc.ErrDeleting, a later retry succeeds.
-	History(from, to int64, maxBytes, largeBytes int, wanted mvcc.Wanted, fn func(rev int64, evs []*mvccpb.Event) error) (next int64, err error)
+	// revision as next. After mvcc.ErrDeletePending, a later retry succeeds.
+	History(from, to int64, maxBytes, largeBytes int, wanted mvcc.HistoryFilter, fn func(rev int64, evs []*mvccpb.Event) error) (next int64, err error)
 }
 
 // Options holds a hub's limits. A zero field selects the default.
@@ -38,14 +38,14 @@ type Options struct {
 	// TotalOutboxBytes limits the events queued in all streams together; shared events count once. Beyond
 	// this limit, the watchers of streams with unsent events become unsynced; see Hub.isFull. Default: 256
 	// MiB.
-	OutboxesBytes int64
+	TotalOutboxBytes int64
 	// ReplayBytes limits the history that a stream reads in one replay step. Default: 128 KiB.
 	//
 	// TotalReplayBytes limits that history for all streams together. The more streams replay, the smaller
 	// their steps become, down to minReplayBytes, and the lower the size at which a revision counts as large;
 	// see largeRevisionBytes. Default: 128 MiB.
-	ReplayBytes  int
-	ReplaysBytes int64
+	ReplayBytes      int
+	TotalReplayBytes int64
 	// Readers is the number of streams, across all hubs, that may read history concurrently. The others
 	// block, so that replays cannot starve Raft and requests of CPU. Default: half of the CPUs, at least one.
 	Readers int
@@ -59,7 +59,7 @@ const (
 	minProgressInterval = 100 * time.Millisecond
 	minReplayBytes      = 16 << 10
 	// A batch may fill at most 1/batchOutboxDivisor of an outbox, unless it is a single revision.
-	runShare = 8
+	batchOutboxDivisor = 8
 )
 
 // defaultReaders is computed at startup, because GOMAXPROCS may be lowered later.
@@ -72,14 +72,14 @@ func (o Options) withDefaults() Options {
 	if o.OutboxEvents <= 0 {
 		o.OutboxEvents = 4096
 	}
-	if o.OutboxesBytes <= 0 {
-		o.OutboxesBytes = 256 << 20
+	if o.TotalOutboxBytes <= 0 {
+		o.TotalOutboxBytes = 256 << 20
 	}
 	if o.ReplayBytes <= 0 {
 		o.ReplayBytes = 128 << 10
 	}
-	if o.ReplaysBytes <= 0 {
-		o.ReplaysBytes = 128 << 20
+	if o.TotalReplayBytes <= 0 {
+		o.TotalReplayBytes = 128 << 20
 	}
 	if o.Readers <= 0 {
 		o.Readers = defaultReaders
@@ -97,7 +97,7 @@ func (o Options) progressInterval() time.Duration {
 
 // Stats holds a hub's counters for metrics.
 type Stats struct {
-	Streams, Watchers, Lagging int
+	Streams, Watchers, Unsynced int
 	// Puts and Deletes count the events published since startup. Sent counts the events sent to watchers.
 	Puts, Deletes, Sent uint64
 	// PutBytes is the total size of the keys and values of all puts.
@@ -109,7 +109,7 @@ type Stats struct {
 // Hub distributes the events of one store to the watch streams. All methods are safe for concurrent use, but
 // Publish and Reset must be called from a single goroutine.
 type Hub struct {
-	o Options
+	opts Options
 
 	// mu guards the fields below, and those watcher and stream fields whose comments say so. It is never held
 	// while history is read or a response is sent. Lock order: Hub.mu before Stream.mu.
@@ -119,9 +119,9 @@ type Hub struct {
 	// been sent or are in its stream's outbox.
 	rev int64
 	// replaySuspended is true between SuspendReplay and the next Reset.
-	held bool
+	replaySuspended bool
 	// index holds exactly the synced watchers and the unsynced watchers that have a tail.
-	live    *index
+	index   *watcherIndex
 	streams map[*Stream]struct{}
 	// progressRequests maps each stream with a pending progress request to the revision that it must reach.
 	// The response is sent once that revision is published and all the stream's watchers are synced.
@@ -130,42 +130,42 @@ type Hub struct {
 	done   chan struct{}
 	closed bool
 	stats  Stats
-	*load
+	*sharedLimits
 	// ownUnsent is this hub's share of sharedLimits.unsent.
 	ownUnsent atomic.Int64
 	// largeSlot and readers are the per-hub counterparts of the semaphores in sharedLimits.
-	turn, readers semaphore
+	largeSlot, readers semaphore
 	// matched holds the groups that match events of the current batch. Publish reuses the slice.
-	matched []*group
+	matched []*watcherGroup
 }
 
 // sharedLimits tracks the resources used by the streams of several hubs. unsent is the size of the batches
 // with unsent events in any stream. replaying is the number of streams that hold replayed events in memory.
 // largeSlot admits one replay of a large revision at a time; see Stream.queueForLargeSlot. readers admits the
 // other replay steps; see Options.Readers.
-type load struct {
-	unsent, replaying atomic.Int64
-	turn, readers     semaphore
+type sharedLimits struct {
+	unsent, replaying  atomic.Int64
+	largeSlot, readers semaphore
 }
 
 // NewHub returns a hub that starts at the source's latest revision.
 func NewHub(src Source, o Options) *Hub {
 	o = o.withDefaults()
-	return newHub(src, o, &load{turn: make(semaphore, 1), readers: make(semaphore, o.Readers)})
+	return newHub(src, o, &sharedLimits{largeSlot: make(semaphore, 1), readers: make(semaphore, o.Readers)})
 }
 
 // NewSibling returns a hub for another store that shares this hub's global limits.
-func (h *Hub) Beside(src Source) *Hub { return newHub(src, h.o, h.load) }
+func (h *Hub) NewSibling(src Source) *Hub { return newHub(src, h.opts, h.sharedLimits) }
 
-func newHub(src Source, o Options, l *load) *Hub {
+func newHub(src Source, o Options, l *sharedLimits) *Hub {
 	return &Hub{
-		load:             l,
-		turn:             make(semaphore, 1),
+		sharedLimits:     l,
+		largeSlot:        make(semaphore, 1),
 		readers:          make(semaphore, o.Readers),
-		o:                o,
+		opts:             o,
 		src:              src,
 		rev:              src.Rev(),
-		live:             newIndex(),
+		index:            newWatcherIndex(),
 		streams:          make(map[*Stream]struct{}),
 		progressRequests: make(map[*Stream]int64),
 		done:             make(chan struct{}),
@@ -184,31 +184,31 @@ func (h *Hub) Publish(revs []state.RevisionEvents) {
 		revs = revs[1:] // already included in an installed snapshot
 	}
 	for len(revs) > 0 {
-		n := h.runLength(revs)
+		n := h.batchLength(revs)
 		h.publish(revs[:n])
 		revs = revs[n:]
 	}
 	for s, rev := range h.progressRequests {
-		h.answerProgress(s, rev)
+		h.maybeSendProgress(s, rev)
 	}
 }
 
 // NeedsPrevKV reports whether any synced watcher has requested previous values. A watcher created after the
 // call may encounter events without them, in which case it replays those events from history.
-func (h *Hub) WantsPrevs() bool {
+func (h *Hub) NeedsPrevKV() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.live.prevWatchers > 0
+	return h.index.prevKVWatchers > 0
 }
 
 // batchLength returns how many of the revisions to publish as one batch. A batch fills only a fraction of an
 // outbox.
-func (h *Hub) runLength(revs []state.RevisionEvents) int {
+func (h *Hub) batchLength(revs []state.RevisionEvents) int {
 	events, size := 0, 0
 	for i, r := range revs {
 		events += len(r.Events)
 		size += sizeBytes(r.Events)
-		if i > 0 && (events > h.o.OutboxEvents/runShare || size > min(joinedBytes, h.o.OutboxBytes/runShare)) {
+		if i > 0 && (events > h.opts.OutboxEvents/batchOutboxDivisor || size > min(maxCoalescedBytes, h.opts.OutboxBytes/batchOutboxDivisor)) {
 			return i
 		}
 	}
@@ -219,25 +219,25 @@ func (h *Hub) runLength(revs []state.RevisionEvents) int {
 // events must become unsynced. A hub may use at most eight times the remaining budget, and always a small
 // minimum. This way, stalled clients of one keyspace leave memory for the clients of other keyspaces.
 func (h *Hub) isFull() bool {
-	free := h.o.OutboxesBytes - h.unsent.Load()
-	return h.ownUnsent.Load() > max(8*free, h.o.OutboxesBytes/1024)
+	free := h.opts.TotalOutboxBytes - h.unsent.Load()
+	return h.ownUnsent.Load() > max(8*free, h.opts.TotalOutboxBytes/1024)
 }
 
 // publish publishes one batch of revisions. The caller must hold h.mu.
 func (h *Hub) publish(revs []state.RevisionEvents) {
 	h.rev = revs[len(revs)-1].Rev
-	r, at := newRun(revs), 0
+	r, at := newEventBatch(revs), 0
 	for i := range revs {
-		for _, d := range revs[i].Deletions {
+		for _, d := range revs[i].LargeDeletes {
 			h.publishDeletion(d, r.first)
 		}
 	}
-	match := func(g *group) {
+	match := func(g *watcherGroup) {
 		if g.matches.add(at) {
 			h.matched = append(h.matched, g)
 		}
 	}
-	for i, ev := range r.withPrevs {
+	for i, ev := range r.withPrevKV {
 		at = i
 		if ev.Type == mvccpb.Event_DELETE {
 			h.stats.Deletes++
@@ -245,22 +245,22 @@ func (h *Hub) publish(revs []state.RevisionEvents) {
 			h.stats.Puts++
 			h.stats.PutBytes += uint64(len(ev.Kv.Key) + len(ev.Kv.Value))
 		}
-		h.live.match(ev.Kv.Key, match)
+		h.index.match(ev.Kv.Key, match)
 	}
 	if len(h.matched) == 0 {
 		return
 	}
-	r.memory = &runMemory{hub: h}
-	r.memory.hold()
-	r.memory.grow(sizeBytes(r.withPrevs))
+	r.memory = &batchMemory{hub: h}
+	r.memory.retain()
+	r.memory.grow(sizeBytes(r.withPrevKV))
 	for i, g := range h.matched {
 		h.matched[i] = nil
 		for w := range g.watchers {
-			if w.prevKV && r.lacksPrevs || !r.offer(g, w) {
-				h.miss(w, r.first) // removes w from the group
+			if w.prevKV && r.missingPrevKVs || !r.offer(g, w) {
+				h.fallBehind(w, r.first) // removes w from the group
 			}
 		}
-		g.matches, g.shared = positions{}, [variants]*Events{}
+		g.matches, g.shared = positions{}, [numVariants]*Events{}
 	}
 	r.memory.release()
 	h.matched = h.matched[:0]
@@ -268,14 +268,14 @@ func (h *Hub) publish(revs []state.RevisionEvents) {
 
 // publishDeletion makes the watchers affected by a large delete replay the batch starting at revision first,
 // because the delete's events exist only in the history. The caller must hold h.mu.
-func (h *Hub) publishDeletion(d mvcc.Deletion, first int64) {
+func (h *Hub) publishDeletion(d mvcc.LargeDelete, first int64) {
 	h.stats.Deletes += uint64(d.Keys)
-	var groups []*group
-	h.live.matchRange(d.From, d.To, func(g *group) { groups = append(groups, g) })
+	var groups []*watcherGroup
+	h.index.matchRange(d.From, d.To, func(g *watcherGroup) { groups = append(groups, g) })
 	for _, g := range groups {
 		for w := range g.watchers {
 			if !w.noDelete {
-				h.miss(w, first) // removes w from the group
+				h.fallBehind(w, first) // removes w from the group
 			}
 		}
 	}
@@ -283,40 +283,40 @@ func (h *Hub) publishDeletion(d mvcc.Deletion, first int64) {
 
 // fallBehind removes a watcher from the index because Publish cannot deliver its events from rev onward. The
 // caller must hold h.mu.
-func (h *Hub) miss(w *watcher, rev int64) {
-	if w.state == live {
-		h.startLagging(w, max(w.next, rev))
+func (h *Hub) fallBehind(w *watcher, rev int64) {
+	if w.state == stateSynced {
+		h.markUnsynced(w, max(w.next, rev))
 	} else {
 		h.dropTail(w)
 	}
 }
 
 // markUnsynced makes a synced watcher replay history starting at revision next. The caller must hold h.mu.
-func (h *Hub) startLagging(w *watcher, next int64) {
-	h.live.remove(w)
-	w.stream.addLagging(w, next)
+func (h *Hub) markUnsynced(w *watcher, next int64) {
+	h.index.remove(w)
+	w.stream.addUnsynced(w, next)
 }
 
 // SuspendReplay stops watchers from replaying history until the next Reset. Use it when the source is closed,
 // or loses its rows, before a replacement is available.
-func (h *Hub) Hold() {
+func (h *Hub) SuspendReplay() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.held = true
+	h.replaySuspended = true
 }
 
 // IsReplaySuspended reports whether the hub is waiting for a Reset.
-func (h *Hub) Held() bool {
+func (h *Hub) IsReplaySuspended() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.held
+	return h.replaySuspended
 }
 
 // isCurrentSource reports whether watchers currently replay from src.
-func (h *Hub) has(src Source) bool {
+func (h *Hub) isCurrentSource(src Source) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.src == src && !h.held
+	return h.src == src && !h.replaySuspended
 }
 
 // Reset replaces the source after a snapshot has been installed. All watchers become unsynced: they replay
@@ -326,11 +326,11 @@ func (h *Hub) Reset(src Source) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	old := h.rev
-	h.src, h.rev, h.held = src, src.Rev(), false
+	h.src, h.rev, h.replaySuspended = src, src.Rev(), false
 	for s := range h.streams {
 		s.signal()
 		for _, w := range s.watchers {
-			h.miss(w, old+1)
+			h.fallBehind(w, old+1)
 		}
 	}
 }
@@ -375,15 +375,15 @@ func (h *Hub) Close() {
 
 // maybeSendProgress responds to a progress request if revision minRev has been published and no watcher of
 // the stream is unsynced or starts at a future revision. The caller must hold h.mu.
-func (h *Hub) answerProgress(s *Stream, atLeast int64) {
-	if h.rev < atLeast {
+func (h *Hub) maybeSendProgress(s *Stream, minRev int64) {
+	if h.rev < minRev {
 		return
 	}
 	for _, w := range s.watchers {
-		if w.state == lagging || w.start > h.rev+1 {
+		if w.state == stateUnsynced || w.start > h.rev+1 {
 			return
 		}
 	}
 	delete(h.progressRequests, s)
-	s.reply(item{kind: progressItem, id: InvalidID, rev: h.rev})
+	s.reply(outboxItem{kind: progressItem, id: InvalidID, rev: h.rev})
 }

@@ -5,27 +5,27 @@ import (
 )
 
 // watcherGroup holds the watchers of one key or key range, so that an event is matched once for all of them.
-type group struct {
+type watcherGroup struct {
 	watchers map[*watcher]struct{}
 	// prevKVWatchers is the number of watchers that requested previous values.
-	prevWatchers int
+	prevKVWatchers int
 	// matches and shared are scratch state of Publish, guarded by Hub.mu. matches holds the events of the
 	// current batch that match the group. shared holds the events that the watchers of each variant share.
 	matches positions
-	shared  [variants]*Events
+	shared  [numVariants]*Events
 }
 
 // watcherIndex finds the watchers of a key.
-type index struct {
-	keys   map[string]*group // groups that watch a single key
-	ranges adt.IntervalTree  // groups that watch a range
+type watcherIndex struct {
+	keys   map[string]*watcherGroup // groups that watch a single key
+	ranges adt.IntervalTree         // groups that watch a range
 	// rangeCount is the number of ranges in the tree. prevKVWatchers is the number of watchers that requested
 	// previous values.
-	rangeCount, prevWatchers int
+	rangeCount, prevKVWatchers int
 }
 
-func newIndex() *index {
-	return &index{keys: make(map[string]*group), ranges: adt.NewIntervalTree()}
+func newWatcherIndex() *watcherIndex {
+	return &watcherIndex{keys: make(map[string]*watcherGroup), ranges: adt.NewIntervalTree()}
 }
 
 // interval returns a watcher's range as a tree interval, in which an empty end means unbounded.
@@ -33,11 +33,11 @@ func interval(w *watcher) adt.Interval {
 	return adt.NewStringAffineInterval(string(w.key), string(w.end))
 }
 
-func (x *index) add(w *watcher) {
+func (x *watcherIndex) add(w *watcher) {
 	g := x.find(w)
 	if g == nil {
-		g = &group{watchers: make(map[*watcher]struct{}, 1)}
-		if w.single {
+		g = &watcherGroup{watchers: make(map[*watcher]struct{}, 1)}
+		if w.singleKey {
 			x.keys[string(w.key)] = g
 		} else {
 			x.ranges.Insert(interval(w), g)
@@ -46,22 +46,22 @@ func (x *index) add(w *watcher) {
 	}
 	g.watchers[w] = struct{}{}
 	if w.prevKV {
-		g.prevWatchers++
-		x.prevWatchers++
+		g.prevKVWatchers++
+		x.prevKVWatchers++
 	}
 }
 
-func (x *index) remove(w *watcher) {
+func (x *watcherIndex) remove(w *watcher) {
 	g := x.find(w)
 	delete(g.watchers, w)
 	if w.prevKV {
-		g.prevWatchers--
-		x.prevWatchers--
+		g.prevKVWatchers--
+		x.prevKVWatchers--
 	}
 	if len(g.watchers) > 0 {
 		return
 	}
-	if w.single {
+	if w.singleKey {
 		delete(x.keys, string(w.key))
 	} else {
 		x.ranges.Delete(interval(w))
@@ -70,30 +70,30 @@ func (x *index) remove(w *watcher) {
 }
 
 // find returns the group for a watcher's key or range, or nil.
-func (x *index) find(w *watcher) *group {
-	if w.single {
+func (x *watcherIndex) find(w *watcher) *watcherGroup {
+	if w.singleKey {
 		return x.keys[string(w.key)]
 	}
 	if iv := x.ranges.Find(interval(w)); iv != nil {
-		return iv.Val.(*group)
+		return iv.Val.(*watcherGroup)
 	}
 	return nil
 }
 
 // prevKVPredicate returns a function that reports whether any watcher needs the previous value of a key. It
 // returns nil if no watcher requested previous values.
-func (x *index) wantsPrev() func(key []byte) bool {
-	if x.prevWatchers == 0 {
+func (x *watcherIndex) prevKVPredicate() func(key []byte) bool {
+	if x.prevKVWatchers == 0 {
 		return nil
 	}
 	return func(key []byte) (wanted bool) {
-		x.match(key, func(g *group) { wanted = wanted || g.prevWatchers > 0 })
+		x.match(key, func(g *watcherGroup) { wanted = wanted || g.prevKVWatchers > 0 })
 		return wanted
 	}
 }
 
 // matchRange calls fn once for each group that watches any key in [from, to). A nil to means unbounded.
-func (x *index) matchRange(from, to []byte, fn func(*group)) {
+func (x *watcherIndex) matchRange(from, to []byte, fn func(*watcherGroup)) {
 	for key, g := range x.keys {
 		if key >= string(from) && (to == nil || key < string(to)) {
 			fn(g)
@@ -103,13 +103,13 @@ func (x *index) matchRange(from, to []byte, fn func(*group)) {
 		from = []byte{0}
 	}
 	x.ranges.Visit(adt.NewStringAffineInterval(string(from), string(to)), func(n *adt.IntervalValue) bool {
-		fn(n.Val.(*group))
+		fn(n.Val.(*watcherGroup))
 		return true
 	})
 }
 
 // match calls fn once for each group that watches the key.
-func (x *index) match(key []byte, fn func(*group)) {
+func (x *watcherIndex) match(key []byte, fn func(*watcherGroup)) {
 	if g := x.keys[string(key)]; g != nil {
 		fn(g)
 	}
@@ -117,7 +117,7 @@ func (x *index) match(key []byte, fn func(*group)) {
 		return
 	}
 	x.ranges.Visit(adt.NewStringAffinePoint(string(key)), func(n *adt.IntervalValue) bool {
-		fn(n.Val.(*group))
+		fn(n.Val.(*watcherGroup))
 		return true
 	})
 }

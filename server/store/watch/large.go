@@ -10,7 +10,7 @@ import (
 // stream. It protects against clients that do not read. The time to read the revision from disk is excluded:
 // if other streams started in the meantime, all of them would be slow and would hold their partial results in
 // memory.
-const turnTime = 10 * time.Second
+const largeSlotTimeout = 10 * time.Second
 
 const (
 	// minLargeBytes is larger than ordinary transactions.
@@ -20,7 +20,7 @@ const (
 
 // largeRevisionBytes returns the size above which a stream needs the large-revision slot to replay a
 // revision. share is the memory that the stream may use, which shrinks as more streams replay.
-func largeBytes(share int64) int {
+func largeRevisionBytes(share int64) int {
 	return int(min(max(share, minLargeBytes), maxLargeBytes))
 }
 
@@ -32,20 +32,20 @@ type semaphore chan struct{}
 // keys, and every stream that watches those keys with previous values must replay it. The slot rotates among
 // hubs, so that a hub with many streams does not delay the others, and among the streams of each hub.
 // Meanwhile, the stream keeps serving its other watchers.
-func (s *Stream) awaitTurn(ctx context.Context, group []*watcher, large int64) (others []*watcher) {
+func (s *Stream) queueForLargeSlot(ctx context.Context, group []*watcher, largeRev int64) (others []*watcher) {
 	for _, w := range group {
-		if w.next <= large {
-			s.aside = append(s.aside, w)
+		if w.next <= largeRev {
+			s.parked = append(s.parked, w)
 		} else {
 			others = append(others, w)
 		}
 	}
-	if s.turn != nil {
+	if s.slotGranted != nil {
 		return others
 	}
-	turn := make(chan func())
-	s.turn = turn
-	s.asking.Go(func() { s.offerTurn(ctx, turn) })
+	granted := make(chan func())
+	s.slotGranted = granted
+	s.slotWaiter.Go(func() { s.acquireLargeSlot(ctx, granted) })
 	return others
 }
 
@@ -53,42 +53,42 @@ func (s *Stream) awaitTurn(ctx context.Context, group []*watcher, large int64) (
 // its own goroutine, so that the stream keeps its place in the queue while Run does other work. If Run is
 // blocked on a client that does not read, the stream loses the slot: acquireLargeSlot closes granted, and Run
 // requests the slot again later.
-func (s *Stream) offerTurn(ctx context.Context, turn chan<- func()) {
-	end, err := s.enterBoth(ctx, s.hub.turn, s.hub.load.turn)
+func (s *Stream) acquireLargeSlot(ctx context.Context, granted chan<- func()) {
+	release, err := s.acquireBoth(ctx, s.hub.largeSlot, s.hub.sharedLimits.largeSlot)
 	if err != nil {
 		return
 	}
 	select {
-	case turn <- end:
+	case granted <- release:
 	case <-s.done:
-		end()
-	case <-time.After(turnTime):
-		end()
-		close(turn)
+		release()
+	case <-time.After(largeSlotTimeout):
+		release()
+		close(granted)
 	}
 }
 
 // useLargeSlot starts a replay step for the parked watchers. releaseSlot is nil if the slot was lost.
-func (s *Stream) takeTurn(ctx context.Context, endTurn func()) {
-	s.lagging = append(s.aside, s.lagging...)
-	s.aside, s.turn = nil, nil
-	s.beginStep(ctx, endTurn)
+func (s *Stream) useLargeSlot(ctx context.Context, releaseSlot func()) {
+	s.unsynced = append(s.parked, s.unsynced...)
+	s.parked, s.slotGranted = nil, nil
+	s.beginStep(ctx, releaseSlot)
 }
 
 // acquireBoth acquires the hub's semaphore and then the global one, so that a hub with many streams does not
 // delay the others. It fails only if the stream has terminated.
-func (s *Stream) enterBoth(ctx context.Context, own, all semaphore) (end func(), err error) {
-	if err := s.enter(ctx, own); err != nil {
+func (s *Stream) acquireBoth(ctx context.Context, perHub, global semaphore) (release func(), err error) {
+	if err := s.acquire(ctx, perHub); err != nil {
 		return nil, err
 	}
-	if err := s.enter(ctx, all); err != nil {
-		<-own
+	if err := s.acquire(ctx, global); err != nil {
+		<-perHub
 		return nil, err
 	}
-	return sync.OnceFunc(func() { <-all; <-own }), nil
+	return sync.OnceFunc(func() { <-global; <-perHub }), nil
 }
 
-func (s *Stream) enter(ctx context.Context, t semaphore) error {
+func (s *Stream) acquire(ctx context.Context, t semaphore) error {
 	select {
 	case t <- struct{}{}:
 		return nil

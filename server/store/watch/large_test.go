@@ -9,13 +9,13 @@ import (
 
 // Streams send a large revision one at a time. A stalled client delays the others only for a limited time,
 // and a closed stream stops waiting for the slot.
-func TestLargeRevisionsTakeTurns(t *testing.T) {
+func TestLargeRevisionsAreSentOneAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
 		st.large = st.write(put("k", "v")).Rev
 		h := NewHub(st, Options{})
 		var clients []*client
-		for _, hub := range []*Hub{h, h, h.Beside(st), h} {
+		for _, hub := range []*Hub{h, h, h.NewSibling(st), h} {
 			c := connect(t, hub)
 			c.create(Request{Key: []byte("k"), StartRevision: 2, PrevKV: true})
 			c.want("0@2 created")
@@ -33,25 +33,25 @@ func TestLargeRevisionsTakeTurns(t *testing.T) {
 		late := connect(t, h)
 		late.create(Request{Key: []byte("k"), StartRevision: 2})
 		late.want("0@2 created", "0@2 k=v/2")
-		if took := time.Since(begin); took != turnTime {
-			t.Errorf("a client waited %v for one that reads nothing, want %v", took, turnTime)
+		if took := time.Since(begin); took != largeSlotTimeout {
+			t.Errorf("a client waited %v for one that reads nothing, want %v", took, largeSlotTimeout)
 		}
 		clients[3].want("0@2 k=v/2")
 		synctest.Wait()
-		if n := len(h.turn) + len(h.load.turn); n != 0 {
+		if n := len(h.largeSlot) + len(h.sharedLimits.largeSlot); n != 0 {
 			t.Errorf("%d turns are left", n)
 		}
 	})
 }
 
 // If many clients of one store are stalled, clients of another store wait for only one of them.
-func TestStoresTakeTurns(t *testing.T) {
+func TestLargeSlotRotatesAmongHubs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
 		st.large = st.write(put("k", "v")).Rev
 		h := NewHub(st, Options{})
 		var last *client
-		for _, hub := range []*Hub{h, h, h, h, h.Beside(st)} {
+		for _, hub := range []*Hub{h, h, h, h, h.NewSibling(st)} {
 			last = connect(t, hub)
 			last.create(Request{Key: []byte("k"), StartRevision: 2})
 			last.want("0@2 created")
@@ -59,17 +59,17 @@ func TestStoresTakeTurns(t *testing.T) {
 		}
 		begin := time.Now()
 		last.want("0@2 k=v/2")
-		if took := time.Since(begin); took != turnTime {
-			t.Errorf("a client of another store waited for %v, want %v", took, turnTime)
+		if took := time.Since(begin); took != largeSlotTimeout {
+			t.Errorf("a client of another store waited for %v, want %v", took, largeSlotTimeout)
 		}
 	})
 }
 
 // The slot does not time out while the revision is being read, however long that takes.
-func TestTurnsLastWhileReading(t *testing.T) {
+func TestLargeSlotIsHeldWhileReading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
-		st.large, st.largeTime = st.write(put("k", "v")).Rev, turnTime*3/2
+		st.large, st.largeTime = st.write(put("k", "v")).Rev, largeSlotTimeout*3/2
 		h := NewHub(st, Options{})
 		begin := time.Now()
 		var clients []*client
@@ -90,36 +90,36 @@ func TestTurnsLastWhileReading(t *testing.T) {
 }
 
 // With many replaying streams, even smaller revisions need the slot, which bounds the total memory.
-func TestManyStreamsTakeTurnsEarlier(t *testing.T) {
+func TestLargeThresholdShrinksWithManyStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
 		st.write(put("k", strings.Repeat("v", 400<<10)))
-		h := NewHub(st, Options{ReplaysBytes: 1 << 20})
+		h := NewHub(st, Options{TotalReplayBytes: 1 << 20})
 		var last *client
 		for i := range 4 {
 			last = connect(t, h)
 			last.create(Request{Key: []byte("k"), StartRevision: 2})
 			last.want("0@2 created")
 			synctest.Wait() // it reads nothing more
-			if turns, want := len(h.load.turn), i/2; turns != want {
+			if turns, want := len(h.sharedLimits.largeSlot), i/2; turns != want {
 				t.Errorf("%d turns are taken with %d streams, want %d", turns, i+1, want)
 			}
 		}
 		begin := time.Now()
-		if r := <-last.resp; r.Count() != 1 || time.Since(begin) != turnTime {
-			t.Errorf("the last stream had %d events after %v, want 1 after %v", r.Count(), time.Since(begin), turnTime)
+		if r := <-last.resp; r.Count() != 1 || time.Since(begin) != largeSlotTimeout {
+			t.Errorf("the last stream had %d events after %v, want 1 after %v", r.Count(), time.Since(begin), largeSlotTimeout)
 		}
 	})
 }
 
 // While a watcher waits for the slot, its stream serves all other watchers, and the watcher then gets its
 // events in order.
-func TestOthersAreServedBeforeTheTurn(t *testing.T) {
+func TestOtherWatchersAreServedWhileWaitingForLargeSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
 		st.large = st.write(put("k", "v")).Rev
 		st.write(put("old", "v"))
-		h := NewHub(st, Options{ProgressInterval: turnTime / 4})
+		h := NewHub(st, Options{ProgressInterval: largeSlotTimeout / 4})
 		k := Request{Key: []byte("k"), StartRevision: 2}
 		stalled := connect(t, h)
 		stalled.create(k)
@@ -147,8 +147,8 @@ func TestOthersAreServedBeforeTheTurn(t *testing.T) {
 		}
 		c.want("3@4", "3@4") // progress
 		c.want("0@4 k=v/2 k=1/4")
-		if took := time.Since(begin); took != turnTime {
-			t.Errorf("the turn came after %v, want %v", took, turnTime)
+		if took := time.Since(begin); took != largeSlotTimeout {
+			t.Errorf("the turn came after %v, want %v", took, largeSlotTimeout)
 		}
 		publish(h, st.write(put("k", "2")))
 		c.want("0@5 k=2/5")
@@ -157,7 +157,7 @@ func TestOthersAreServedBeforeTheTurn(t *testing.T) {
 
 // A stream whose client is stalled when it gets the slot loses the slot, and requests it again once the
 // client reads.
-func TestLostTurns(t *testing.T) {
+func TestStalledStreamLosesLargeSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
 		st.large = st.write(put("k", "v")).Rev
@@ -176,15 +176,15 @@ func TestLostTurns(t *testing.T) {
 		begin := time.Now()
 		clients[0].want("0@2 k=v/2", "1@3 new=1/3")
 		clients[2].want("1@3 new=1/3", "0@3 k=v/2")
-		if took := time.Since(begin); took != turnTime {
-			t.Errorf("a client waited %v for one that reads nothing, want %v", took, turnTime)
+		if took := time.Since(begin); took != largeSlotTimeout {
+			t.Errorf("a client waited %v for one that reads nothing, want %v", took, largeSlotTimeout)
 		}
 		clients[1].want("1@3 new=1/3", "0@3 k=v/2")
-		if took := time.Since(begin); took != turnTime {
-			t.Errorf("the lost turn came after %v, want %v", took, turnTime)
+		if took := time.Since(begin); took != largeSlotTimeout {
+			t.Errorf("the lost turn came after %v, want %v", took, largeSlotTimeout)
 		}
 		synctest.Wait()
-		if n := len(h.turn) + len(h.load.turn); n != 0 {
+		if n := len(h.largeSlot) + len(h.sharedLimits.largeSlot); n != 0 {
 			t.Errorf("%d turns are left", n)
 		}
 	})
@@ -192,7 +192,7 @@ func TestLostTurns(t *testing.T) {
 
 // A stream finds a large revision, and then blocks while it sends new events. Whether its client stalls or
 // disconnects, other streams still get the slot.
-func TestBlockedStreamDoesNotKeepTheTurn(t *testing.T) {
+func TestBlockedStreamDoesNotKeepLargeSlot(t *testing.T) {
 	for name, disconnect := range map[string]bool{"stalled": false, "disconnected": true} {
 		t.Run(name, func(t *testing.T) {
 			for range 20 { // Run chooses at random between the finished step and the next event
@@ -216,7 +216,7 @@ func TestBlockedStreamDoesNotKeepTheTurn(t *testing.T) {
 					if disconnect {
 						blocked.close()
 					}
-					other := connect(t, h.Beside(st))
+					other := connect(t, h.NewSibling(st))
 					other.create(k)
 					other.want("0@4 created", "0@4 k=v/2")
 				})

@@ -57,7 +57,7 @@ func TestModel(t *testing.T) {
 	}
 	m.hub.Publish(batch)
 	wg.Wait()
-	if got := m.hub.Stats(); got.Streams != 0 || got.Watchers != 0 || got.Lagging != 0 {
+	if got := m.hub.Stats(); got.Streams != 0 || got.Watchers != 0 || got.Unsynced != 0 {
 		t.Errorf("left over: %+v", got)
 	}
 }
@@ -91,7 +91,7 @@ func (m *model) watch(t *testing.T, rng *rand.Rand, last int64) {
 	case 2:
 		r.Key, r.End = nil, []byte{0}
 	}
-	if emptyRange(r.Key, r.End) {
+	if isEmptyRange(r.Key, r.End) {
 		r.Key, r.End = r.End, r.Key
 		if bytes.Equal(r.Key, r.End) {
 			r.End = nil
@@ -181,10 +181,10 @@ func (m *model) expected(r Request, first, next int64) []string {
 	for _, rev := range m.st.revs {
 		for _, ev := range rev.Events {
 			in := bytes.Compare(ev.Kv.Key, w.key) >= 0 && (w.end == nil || bytes.Compare(ev.Kv.Key, w.end) < 0)
-			if w.single {
+			if w.singleKey {
 				in = bytes.Equal(ev.Kv.Key, w.key)
 			}
-			if !in || w.filtered(ev) || rev.Rev < first || rev.Rev >= next {
+			if !in || w.excludes(ev) || rev.Rev < first || rev.Rev >= next {
 				continue
 			}
 			if !r.PrevKV {

@@ -12,8 +12,8 @@ import (
 
 // One stream has a watcher that is far behind and a synced watcher. Each response takes a millisecond to
 // send.
-func TestReplayRestsWhileOthersAreServed(t *testing.T) {
-	const share, behind, sending = 0.2, 3 * farRevisions, time.Millisecond
+func TestReplayIsThrottledWhileRequestsAreServed(t *testing.T) {
+	const share, behind, sending = 0.2, 3 * farBehindRevisions, time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
 		for range behind {
@@ -45,7 +45,7 @@ func TestReplayRestsWhileOthersAreServed(t *testing.T) {
 					if wait := time.Since(published); wait > 2*sending {
 						t.Errorf("the live watcher waited %v for its event", wait)
 					}
-				case behind-r.Revision > farRevisions:
+				case behind-r.Revision > farBehindRevisions:
 					farSteps++
 					far = time.Since(begin)
 				default:
@@ -74,7 +74,7 @@ func TestReplayRestsWhileOthersAreServed(t *testing.T) {
 // Writers are faster than a throttled replay, but slower than an unthrottled one. The watcher catches up
 // before they have written as many revisions as it was behind.
 func TestReplayGainsOnWriters(t *testing.T) {
-	const behind, sending, writesPerSending = 2 * farRevisions, time.Millisecond, 200
+	const behind, sending, writesPerSending = 2 * farBehindRevisions, time.Millisecond, 200
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
 		for range behind {
@@ -90,13 +90,13 @@ func TestReplayGainsOnWriters(t *testing.T) {
 			pacer := pace.New(0.05, func() uint64 { return uint64(st.Rev()) })
 			_ = s.Run(t.Context(), pacer, func(Response) error { time.Sleep(sending); return nil })
 		})
-		for h.Stats().Lagging > 0 && st.Rev() < 2*behind {
+		for h.Stats().Unsynced > 0 && st.Rev() < 2*behind {
 			for range writesPerSending {
 				publish(h, st.write(put("k", "v")))
 			}
 			time.Sleep(sending)
 		}
-		if h.Stats().Lagging > 0 {
+		if h.Stats().Unsynced > 0 {
 			t.Errorf("the watcher still lags at revision %d", st.Rev())
 		}
 		s.Close()

@@ -33,7 +33,7 @@ func TestReplayEndsWhileWritesContinue(t *testing.T) {
 					c.want("0@3 a=2/3")
 				}
 				synctest.Wait()
-				if lagging, unsent := h.Stats().Lagging, h.unsent.Load(); lagging != 0 || unsent != 0 {
+				if lagging, unsent := h.Stats().Unsynced, h.unsent.Load(); lagging != 0 || unsent != 0 {
 					t.Errorf("%d watchers lag, and %d bytes are held", lagging, unsent)
 				}
 			})
@@ -51,7 +51,7 @@ func TestReadersAreLimited(t *testing.T) {
 		st.reads, st.gate = make(chan struct{}, 100), make(chan struct{})
 		h := NewHub(st, Options{Readers: 1})
 		var clients []*client
-		for _, hub := range []*Hub{h, h, h, h.Beside(other)} {
+		for _, hub := range []*Hub{h, h, h, h.NewSibling(other)} {
 			c := connect(t, hub)
 			c.create(Request{Key: []byte("old"), StartRevision: 2})
 			c.want("0@2 created")
@@ -112,7 +112,7 @@ func TestTailsAreBounded(t *testing.T) {
 func TestWaitingForALargeDeleteHasAFixedCost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const streams, refusals, pauses = 5 * pollersPerPause, 1 << 30, 30
-		st := &unfinished{store: newStore()}
+		st := &deletingStore{store: newStore()}
 		st.refusals.Store(refusals)
 		h := NewHub(st, Options{})
 		var delivered atomic.Int32
@@ -123,12 +123,12 @@ func TestWaitingForALargeDeleteHasAFixedCost(t *testing.T) {
 			go func() { <-c.resp; delivered.Add(1) }()
 		}
 		deleted := st.write(del("a"))
-		publish(h, state.RevisionEvents{Rev: deleted.Rev, Deletions: []mvcc.Deletion{{From: []byte("a"), Keys: 1}}})
-		time.Sleep(pauses * state.DeletePause)
+		publish(h, state.RevisionEvents{Rev: deleted.Rev, LargeDeletes: []mvcc.LargeDelete{{From: []byte("a"), Keys: 1}}})
+		time.Sleep(pauses * state.DeleteRetryInterval)
 		if n, most := refusals-st.refusals.Swap(0), int32(streams+pauses*pollersPerPause); n > most {
 			t.Errorf("%d reads failed, want at most %d", n, most)
 		}
-		time.Sleep(pauses * state.DeletePause)
+		time.Sleep(pauses * state.DeleteRetryInterval)
 		if n := delivered.Load(); n != streams {
 			t.Errorf("%d of %d watchers got the event", n, streams)
 		}

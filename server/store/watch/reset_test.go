@@ -57,13 +57,13 @@ func TestResetDuringReplay(t *testing.T) {
 }
 
 // While replay is suspended, the hub's source may be closed.
-func TestHold(t *testing.T) {
+func TestSuspendReplay(t *testing.T) {
 	st, h, c := replaying(t)
-	h.Hold()
+	h.SuspendReplay()
 	close(st.gate) // the replay in progress fails
 	c.create(Request{Key: []byte("b"), StartRevision: 2})
 	c.want("1@2 created")
-	if !h.Held() {
+	if !h.IsReplaySuspended() {
 		t.Error("the hub is not held")
 	}
 	h.Reset(st.clone())
@@ -71,10 +71,10 @@ func TestHold(t *testing.T) {
 }
 
 // The rows of a keyspace that has moved are removed, maybe while they are replayed.
-func TestHoldFromASourceThatLosesRows(t *testing.T) {
+func TestSuspendReplayWhileSourceLosesRows(t *testing.T) {
 	st, h, c := replaying(t)
 	whole := st.clone()
-	h.Hold()
+	h.SuspendReplay()
 	st.mu.Lock()
 	st.fail, st.revs[0].Events = nil, nil
 	st.mu.Unlock()

@@ -10,22 +10,22 @@ import (
 
 const (
 	// maxCoalescedBytes limits the size of the events that are coalesced into one response.
-	joinedBytes = 256 << 10
+	maxCoalescedBytes = 256 << 10
 	// maxReusedOutboxItems is the largest outbox capacity that is kept for reuse.
-	keepItems = 256
+	maxReusedOutboxItems = 256
 )
 
 // Run sends the stream's responses in order until ctx is canceled, send fails, the hub is closed, or history
 // cannot be read. It then closes the stream. Call it only once. send may block without affecting other
 // streams. pacer, if not nil, throttles the replay of watchers that are far behind.
 func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response) error) error {
-	defer s.asking.Wait()
+	defer s.slotWaiter.Wait()
 	defer s.abandonStep()
 	defer s.Close()
-	c := clock{progress: time.NewTimer(s.hub.o.progressInterval()), pacer: pacer}
+	c := streamTimers{progress: time.NewTimer(s.hub.opts.progressInterval()), pacer: pacer}
 	defer c.progress.Stop()
 	for {
-		items := s.take()
+		items := s.drainOutbox()
 		if err := s.deliverAll(items, send); err != nil {
 			return err
 		}
@@ -33,10 +33,10 @@ func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response)
 		// drainOutbox returned them together with the watchers.
 		if s.step == nil {
 			select {
-			case endTurn := <-s.turn: // has priority, because other streams are waiting for the slot
-				s.takeTurn(ctx, endTurn)
+			case releaseSlot := <-s.slotGranted: // has priority, because other streams are waiting for the slot
+				s.useLargeSlot(ctx, releaseSlot)
 			default:
-				if len(s.lagging) > 0 && !c.paused {
+				if len(s.unsynced) > 0 && !c.paused {
 					s.beginStep(ctx, nil)
 				}
 			}
@@ -48,27 +48,27 @@ func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response)
 }
 
 // streamTimers holds a stream's timers.
-type clock struct {
+type streamTimers struct {
 	progress *time.Timer
 	pacer    *pace.Pacer
 	// resumeReplay fires when a replay pause is over. It is nil before the first pause.
-	replay <-chan time.Time
-	paused bool // the replay is waiting for resumeReplay
+	resumeReplay <-chan time.Time
+	paused       bool // the replay is waiting for resumeReplay
 }
 
 // pause delays the next replay step by d.
-func (c *clock) pause(d time.Duration) { c.replay, c.paused = time.After(d), true }
+func (c *streamTimers) pause(d time.Duration) { c.resumeReplay, c.paused = time.After(d), true }
 
 // wait handles one timer, slot grant or completed step, and returns an error if the stream must terminate. If
 // the stream is idle, it blocks until there is work.
-func (s *Stream) wait(ctx context.Context, c *clock, idle bool, send func(Response) error) error {
-	wake, turn := s.wake, s.turn
+func (s *Stream) wait(ctx context.Context, c *streamTimers, idle bool, send func(Response) error) error {
+	wake, slotGranted := s.wake, s.slotGranted
 	if !idle {
-		wake = workToDo
+		wake = alwaysReady
 	}
 	var stepDone <-chan struct{}
 	if s.step != nil {
-		stepDone, turn = s.step.done, nil
+		stepDone, slotGranted = s.step.done, nil
 	}
 	select {
 	case <-s.hub.done:
@@ -79,12 +79,12 @@ func (s *Stream) wait(ctx context.Context, c *clock, idle bool, send func(Respon
 		return ctx.Err()
 	case <-c.progress.C:
 		s.progressTick()
-		c.progress.Reset(s.hub.o.progressInterval())
-	case endTurn := <-turn:
-		s.takeTurn(ctx, endTurn)
+		c.progress.Reset(s.hub.opts.progressInterval())
+	case releaseSlot := <-slotGranted:
+		s.useLargeSlot(ctx, releaseSlot)
 	case <-stepDone:
 		return s.finishStep(ctx, c, send)
-	case <-c.replay:
+	case <-c.resumeReplay:
 		c.paused = false
 	case <-wake:
 		// Yield first, so that more responses accumulate and can be sent together.
@@ -94,11 +94,11 @@ func (s *Stream) wait(ctx context.Context, c *clock, idle bool, send func(Respon
 }
 
 // alwaysReady is a closed channel. A stream that has pending work selects on it instead of wake.
-var workToDo = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
+var alwaysReady = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
 // drainOutbox removes and returns the responses in the outbox, and takes over the newly unsynced watchers.
-func (s *Stream) take() []item {
-	if cap(s.spare) > keepItems {
+func (s *Stream) drainOutbox() []outboxItem {
+	if cap(s.spare) > maxReusedOutboxItems {
 		s.spare = nil
 	}
 	s.mu.Lock()
@@ -107,26 +107,26 @@ func (s *Stream) take() []item {
 	s.outbox, s.spare = s.spare[:0], items
 	s.sending = len(items) > 0
 	s.outboxBytes, s.outboxEvents, s.replies = 0, 0, 0
-	s.lagging = append(s.lagging, s.newLagging...)
-	clear(s.newLagging)
-	s.newLagging = s.newLagging[:0]
-	if s.room != nil {
-		close(s.room)
-		s.room = nil
+	s.unsynced = append(s.unsynced, s.newlyUnsynced...)
+	clear(s.newlyUnsynced)
+	s.newlyUnsynced = s.newlyUnsynced[:0]
+	if s.drained != nil {
+		close(s.drained)
+		s.drained = nil
 	}
 	return items
 }
 
 // deliverAll sends items and releases their events.
-func (s *Stream) deliverAll(items []item, send func(Response) error) error {
-	s.join(items)
+func (s *Stream) deliverAll(items []outboxItem, send func(Response) error) error {
+	s.coalesce(items)
 	for i := range items {
 		if err := s.deliver(items, i, send); err != nil {
 			releaseAll(items[i:])
 			return err
 		}
 		releaseAll(items[i : i+1])
-		items[i] = item{}
+		items[i] = outboxItem{}
 	}
 	return nil
 }
@@ -134,31 +134,31 @@ func (s *Stream) deliverAll(items []item, send func(Response) error) error {
 // coalesce merges the event items of each watcher into its first item, so that a slow client gets fewer and
 // larger responses. It never moves events past a reply or a progress notification, because those make
 // guarantees about the events sent before them.
-func (s *Stream) join(items []item) {
-	s.joinRound++
+func (s *Stream) coalesce(items []outboxItem) {
+	s.coalesceRound++
 	for i := range items {
 		it := &items[i]
 		if it.kind != eventsItem {
-			s.joinRound++
+			s.coalesceRound++
 			continue
 		}
-		if it.w.joinRound == s.joinRound {
-			if head := &items[it.w.joinInto]; head.bytes+it.evs.bytes <= joinedBytes {
+		if it.w.coalesceRound == s.coalesceRound {
+			if head := &items[it.w.coalesceInto]; head.bytes+it.evs.bytes <= maxCoalescedBytes {
 				items[head.last].next = i
-				head.joined, head.last, head.rev = head.joined+1, i, it.rev
+				head.coalesced, head.last, head.rev = head.coalesced+1, i, it.rev
 				head.bytes += it.evs.bytes
-				it.kind = joinedItem
+				it.kind = coalescedItem
 				continue
 			}
 		}
 		it.last, it.bytes = i, it.evs.bytes
-		it.w.joinRound, it.w.joinInto = s.joinRound, i
+		it.w.coalesceRound, it.w.coalesceInto = s.coalesceRound, i
 	}
 }
 
 // parts returns the events of an item and of the items that were coalesced into it.
-func (it *item) parts(items []item) []*Events {
-	parts := make([]*Events, 0, 1+it.joined)
+func (it *outboxItem) parts(items []outboxItem) []*Events {
+	parts := make([]*Events, 0, 1+it.coalesced)
 	for {
 		parts = append(parts, it.evs)
 		if it.next == 0 {
@@ -169,13 +169,13 @@ func (it *item) parts(items []item) []*Events {
 }
 
 // deliver sends items[at].
-func (s *Stream) deliver(items []item, at int, send func(Response) error) error {
+func (s *Stream) deliver(items []outboxItem, at int, send func(Response) error) error {
 	it := &items[at]
 	r := Response{WatchID: it.id, Revision: it.rev}
 	switch it.kind {
 	case eventsItem:
 		return s.sendEvents(it.w, it.rev, it.parts(items), send)
-	case joinedItem:
+	case coalescedItem:
 		return nil
 	case createdItem:
 		r.Created, r.Err, r.Watcher = true, it.err, it.w
@@ -191,7 +191,7 @@ func (s *Stream) sendEvents(w *watcher, rev int64, parts []*Events, send func(Re
 	if w.dropped {
 		return nil
 	}
-	w.busy = true
+	w.sentSinceTick = true
 	r := Response{WatchID: w.id, Watcher: w, Revision: rev, Parts: parts, Fragment: w.fragment}
 	s.sent.Add(uint64(r.Count()))
 	return send(r)

@@ -88,7 +88,7 @@ func (s *store) setCompact(rev int64) {
 	s.compact = rev
 }
 
-func (s *store) History(from, to int64, maxBytes, largeBytes int, wanted mvcc.Wanted, fn func(int64, []*mvccpb.Event) error) (int64, error) {
+func (s *store) History(from, to int64, maxBytes, largeBytes int, wanted mvcc.HistoryFilter, fn func(int64, []*mvccpb.Event) error) (int64, error) {
 	if s.reads != nil {
 		s.reads <- struct{}{}
 	}
@@ -122,7 +122,7 @@ func (s *store) History(from, to int64, maxBytes, largeBytes int, wanted mvcc.Wa
 			return from, nil
 		}
 		size += sizeBytes(evs)
-		without := (&run{withPrevs: evs}).allFor(&watcher{})
+		without := (&eventBatch{withPrevKV: evs}).allFor(&watcher{})
 		evs = slices.Clone(evs)
 		for i, ev := range evs {
 			if wanted.Prev == nil || !wanted.Prev(ev.Kv.Key) {

@@ -83,11 +83,11 @@ const (
 	createdItem
 	canceledItem
 	progressItem
-	joinedItem // its events were merged into an earlier item
+	coalescedItem // its events were merged into an earlier item
 )
 
 // outboxItem is a queued response.
-type item struct {
+type outboxItem struct {
 	kind itemKind
 	id   int64
 	rev  int64
@@ -96,8 +96,8 @@ type item struct {
 	err  error    // for a createdItem: why the watcher was not created
 	// coalesced is the number of later items whose events are sent with this one. next and last are the
 	// indexes of the next and the last item in that chain, and bytes is the chain's total size.
-	joined, last, next int
-	bytes              int
+	coalesced, last, next int
+	bytes                 int
 }
 
 // Stream holds one client's watchers and queued responses. The goroutine that reads the client's requests
@@ -116,33 +116,33 @@ type Stream struct {
 	mu sync.Mutex
 	// outbox holds the responses to send, in order. Invariant: its events are within the hub's limits or
 	// belong to a single batch.
-	outbox                    []item
+	outbox                    []outboxItem
 	outboxBytes, outboxEvents int
 	// sending is true while Run is sending the items that it took from the outbox.
 	sending bool
 	// replies is the number of responses without events in the outbox. drained is closed when the outbox is
 	// emptied; it is nil if nobody is waiting.
 	replies int
-	room    chan struct{}
+	drained chan struct{}
 	// newlyUnsynced holds the watchers that became unsynced since Run last drained the outbox. All their
 	// earlier events have been sent or are in the outbox.
-	newLagging []*watcher
+	newlyUnsynced []*watcher
 
 	wake      chan struct{} // holds a token when there may be work
 	done      chan struct{} // closed by Close
 	closeOnce sync.Once
 
 	// Run owns the fields below.
-	spare     []item     // the previous outbox, kept for reuse
-	lagging   []*watcher // the watchers that replay, in round-robin order
-	step      *step      // the running step; its watchers are not in unsynced
-	joinRound uint64     // see coalesce
+	spare         []outboxItem // the previous outbox, kept for reuse
+	unsynced      []*watcher   // the watchers that replay, in round-robin order
+	step          *replayStep  // the running step; its watchers are not in unsynced
+	coalesceRound uint64       // see coalesce
 	// parked holds the unsynced watchers that wait for the large-revision slot; see queueForLargeSlot. The
 	// slot is delivered on slotGranted, which is nil if no watcher is parked. slotWaiter tracks the goroutine
 	// that acquires it.
-	aside  []*watcher
-	turn   <-chan func()
-	asking sync.WaitGroup
+	parked      []*watcher
+	slotGranted <-chan func()
+	slotWaiter  sync.WaitGroup
 }
 
 // NewStream returns a stream without watchers. The caller must call Run or Close.
@@ -163,19 +163,19 @@ func (h *Hub) NewStream() *Stream {
 // before any of its events. Create blocks while the client is not reading its responses. It returns an error
 // only if ctx is canceled or the stream is closed.
 func (s *Stream) Create(ctx context.Context, r Request) error {
-	if err := s.awaitRoom(ctx); err != nil {
+	if err := s.waitForReplyCapacity(ctx); err != nil {
 		return err
 	}
 	w := newWatcher(s, r)
 	h := s.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !s.open() {
+	if !s.isOpen() {
 		return ErrClosed
 	}
 	rev := max(h.rev, h.src.Rev())
-	if err := s.admit(w); err != nil {
-		s.reply(item{kind: createdItem, id: InvalidID, rev: rev, err: err})
+	if err := s.assignID(w); err != nil {
+		s.reply(outboxItem{kind: createdItem, id: InvalidID, rev: rev, err: err})
 		return nil
 	}
 	if w.start == 0 {
@@ -184,12 +184,12 @@ func (s *Stream) Create(ctx context.Context, r Request) error {
 	w.next = w.start
 	s.watchers[w.id] = w
 	h.stats.Watchers++
-	s.reply(item{kind: createdItem, id: w.id, rev: rev, w: w})
+	s.reply(outboxItem{kind: createdItem, id: w.id, rev: rev, w: w})
 	if w.start > h.rev {
-		h.live.add(w)
+		h.index.add(w)
 		return nil
 	}
-	s.addLagging(w, w.start)
+	s.addUnsynced(w, w.start)
 	return nil
 }
 
@@ -204,7 +204,7 @@ func newWatcher(s *Stream, r Request) *watcher {
 	}
 	switch {
 	case len(w.end) == 0:
-		w.single = true
+		w.singleKey = true
 	case len(w.end) == 1 && w.end[0] == 0:
 		w.end = nil
 	}
@@ -212,8 +212,8 @@ func newWatcher(s *Stream, r Request) *watcher {
 }
 
 // assignID validates a new watcher and assigns its ID. The caller must hold Hub.mu.
-func (s *Stream) admit(w *watcher) error {
-	if emptyRange(w.key, w.end) {
+func (s *Stream) assignID(w *watcher) error {
+	if isEmptyRange(w.key, w.end) {
 		return ErrEmptyRange
 	}
 	if w.id == AutoID {
@@ -229,30 +229,30 @@ func (s *Stream) admit(w *watcher) error {
 }
 
 // Reject responds to a create request that the caller found invalid.
-func (s *Stream) Refuse(ctx context.Context, reason error) error {
-	if err := s.awaitRoom(ctx); err != nil {
+func (s *Stream) Reject(ctx context.Context, reason error) error {
+	if err := s.waitForReplyCapacity(ctx); err != nil {
 		return err
 	}
 	h := s.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !s.open() {
+	if !s.isOpen() {
 		return ErrClosed
 	}
-	s.reply(item{kind: createdItem, id: InvalidID, rev: max(h.rev, h.src.Rev()), err: reason})
+	s.reply(outboxItem{kind: createdItem, id: InvalidID, rev: max(h.rev, h.src.Rev()), err: reason})
 	return nil
 }
 
 // Cancel cancels a watcher. None of its events are sent after the cancel response. As in etcd, there is a
 // response for a watcher that was canceled by compaction, but none for an unknown ID.
 func (s *Stream) Cancel(ctx context.Context, id int64) error {
-	if err := s.awaitRoom(ctx); err != nil {
+	if err := s.waitForReplyCapacity(ctx); err != nil {
 		return err
 	}
 	h := s.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !s.open() {
+	if !s.isOpen() {
 		return ErrClosed
 	}
 	w := s.watchers[id]
@@ -261,14 +261,14 @@ func (s *Stream) Cancel(ctx context.Context, id int64) error {
 	}
 	delete(s.watchers, id)
 	h.stats.Watchers--
-	h.end(w)
-	s.reply(item{kind: canceledItem, id: id, rev: max(h.rev, h.src.Rev()), w: w})
+	h.removeWatcher(w)
+	s.reply(outboxItem{kind: canceledItem, id: id, rev: max(h.rev, h.src.Rev()), w: w})
 	return nil
 }
 
 // Drop removes a watcher without a response and discards its queued events. It may be called only from the
 // send function passed to Run.
-func (s *Stream) End(w *watcher) {
+func (s *Stream) Drop(w *watcher) {
 	w.dropped = true
 	h := s.hub
 	h.mu.Lock()
@@ -276,33 +276,33 @@ func (s *Stream) End(w *watcher) {
 	if s.watchers[w.id] == w {
 		delete(s.watchers, w.id)
 		h.stats.Watchers--
-		h.end(w)
+		h.removeWatcher(w)
 	}
 }
 
 // removeWatcher stops event delivery to a watcher. The caller must hold h.mu.
-func (h *Hub) end(w *watcher) {
+func (h *Hub) removeWatcher(w *watcher) {
 	switch w.state {
-	case live:
-		h.live.remove(w)
-	case lagging:
+	case stateSynced:
+		h.index.remove(w)
+	case stateUnsynced:
 		h.dropTail(w)
-		h.stats.Lagging--
+		h.stats.Unsynced--
 	}
-	w.state = gone
+	w.state = stateCanceled
 }
 
 // RequestProgress requests a response with InvalidID and a revision up to which all watchers of the stream
 // have received their events. The response is sent once all watchers are synced. As in etcd, there is no
 // response if the stream has no watchers, or has one that starts at a future revision.
 func (s *Stream) RequestProgress(ctx context.Context) error {
-	if err := s.awaitRoom(ctx); err != nil {
+	if err := s.waitForReplyCapacity(ctx); err != nil {
 		return err
 	}
 	h := s.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !s.open() {
+	if !s.isOpen() {
 		return ErrClosed
 	}
 	rev := max(h.rev, h.src.Rev())
@@ -315,7 +315,7 @@ func (s *Stream) RequestProgress(ctx context.Context) error {
 		}
 	}
 	h.progressRequests[s] = rev
-	h.answerProgress(s, rev)
+	h.maybeSendProgress(s, rev)
 	return nil
 }
 
@@ -327,7 +327,7 @@ func (s *Stream) Close() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		for _, w := range s.watchers {
-			h.end(w)
+			h.removeWatcher(w)
 		}
 		h.stats.Watchers -= len(s.watchers)
 		clear(s.watchers)
@@ -347,7 +347,7 @@ func (s *Stream) dropOutbox() {
 }
 
 // releaseAll releases the events of items.
-func releaseAll(items []item) {
+func releaseAll(items []outboxItem) {
 	for i := range items {
 		if evs := items[i].evs; evs != nil {
 			evs.memory.release()
@@ -355,27 +355,27 @@ func releaseAll(items []item) {
 	}
 }
 
-// isOpen reports whether both the stream and its hub are still open. The caller must hold Hub.mu.
-func (s *Stream) open() bool {
+// isUnbounded reports whether both the stream and its hub are still open. The caller must hold Hub.mu.
+func (s *Stream) isOpen() bool {
 	_, ok := s.hub.streams[s]
 	return ok && !s.hub.closed
 }
 
 // waitForReplyCapacity blocks while maxReplies replies are queued.
-func (s *Stream) awaitRoom(ctx context.Context) error {
+func (s *Stream) waitForReplyCapacity(ctx context.Context) error {
 	for {
 		s.mu.Lock()
 		if s.replies < maxReplies {
 			s.mu.Unlock()
 			return nil
 		}
-		if s.room == nil {
-			s.room = make(chan struct{})
+		if s.drained == nil {
+			s.drained = make(chan struct{})
 		}
-		room := s.room
+		drained := s.drained
 		s.mu.Unlock()
 		select {
-		case <-room:
+		case <-drained:
 		case <-s.done:
 			return ErrClosed
 		case <-s.hub.done:
@@ -390,7 +390,7 @@ func (s *Stream) awaitRoom(ctx context.Context) error {
 // is exhausted and this stream has unsent events.
 func (s *Stream) offer(w *watcher, evs *Events) bool {
 	n, size := len(evs.List), evs.bytes
-	o, full := &s.hub.o, s.hub.isFull()
+	o, full := &s.hub.opts, s.hub.isFull()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.outboxEvents > 0 && (s.outboxEvents+n > o.OutboxEvents || s.outboxBytes+size > o.OutboxBytes) {
@@ -399,9 +399,9 @@ func (s *Stream) offer(w *watcher, evs *Events) bool {
 	if full && (s.outboxEvents > 0 || s.sending) {
 		return false
 	}
-	evs.memory.hold()
+	evs.memory.retain()
 	rev := evs.List[n-1].Kv.ModRevision
-	s.outbox = append(s.outbox, item{kind: eventsItem, id: w.id, rev: rev, w: w, evs: evs})
+	s.outbox = append(s.outbox, outboxItem{kind: eventsItem, id: w.id, rev: rev, w: w, evs: evs})
 	s.outboxEvents += n
 	s.outboxBytes += size
 	s.signal()
@@ -416,7 +416,7 @@ func (s *Stream) pending() int {
 }
 
 // reply adds a response without events to the outbox.
-func (s *Stream) reply(it item) {
+func (s *Stream) reply(it outboxItem) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.outbox = append(s.outbox, it)
@@ -425,13 +425,13 @@ func (s *Stream) reply(it item) {
 }
 
 // addUnsynced makes Run replay history for a watcher, starting at revision next. The caller must hold Hub.mu.
-func (s *Stream) addLagging(w *watcher, next int64) {
-	w.state, w.next = lagging, next
-	w.lagFrom, w.lagHubRev = next, s.hub.rev
-	s.hub.stats.Lagging++
+func (s *Stream) addUnsynced(w *watcher, next int64) {
+	w.state, w.next = stateUnsynced, next
+	w.unsyncedFromRev, w.unsyncedAtHubRev = next, s.hub.rev
+	s.hub.stats.Unsynced++
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.newLagging = append(s.newLagging, w)
+	s.newlyUnsynced = append(s.newlyUnsynced, w)
 	s.signal()
 }
 
@@ -452,9 +452,9 @@ func (s *Stream) progressTick() {
 		if !w.progress {
 			continue
 		}
-		if !w.busy && w.state == live && h.rev >= w.start-1 {
-			s.reply(item{kind: progressItem, id: w.id, rev: h.rev})
+		if !w.sentSinceTick && w.state == stateSynced && h.rev >= w.start-1 {
+			s.reply(outboxItem{kind: progressItem, id: w.id, rev: h.rev})
 		}
-		w.busy = false
+		w.sentSinceTick = false
 	}
 }

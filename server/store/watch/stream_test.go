@@ -112,7 +112,7 @@ func showEvent(ev *mvccpb.Event) string {
 
 func publish(h *Hub, revs ...state.RevisionEvents) { h.Publish(revs) }
 
-func TestLiveEvents(t *testing.T) {
+func TestSyncedEvents(t *testing.T) {
 	st := newStore()
 	h := NewHub(st, Options{})
 	c := connect(t, h)
@@ -157,9 +157,9 @@ func TestStartRevisions(t *testing.T) {
 	c.create(Request{Key: []byte("a"), StartRevision: 6, ID: 7})
 	c.want("7@4 created")
 	// A watcher that was still replaying would get both revisions at once.
-	for deadline := time.Now().Add(20 * time.Second); h.Stats().Lagging != 0; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(20 * time.Second); h.Stats().Unsynced != 0; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("%d watchers still look back", h.Stats().Lagging)
+			t.Fatalf("%d watchers still look back", h.Stats().Unsynced)
 		}
 	}
 	publish(h, st.write(put("a", "5")), st.write(put("a", "6")))
@@ -175,7 +175,7 @@ func TestStartRevisions(t *testing.T) {
 	d.wantEvents(3, map[int64]string{0: " n=7/7 n=8/8", 1: " n=8/8"})
 }
 
-func TestRefusals(t *testing.T) {
+func TestCreateRejections(t *testing.T) {
 	h := NewHub(newStore(), Options{})
 	c := connect(t, h)
 	c.create(Request{Key: []byte("b"), End: []byte("b")})
@@ -183,7 +183,7 @@ func TestRefusals(t *testing.T) {
 	c.create(Request{Key: []byte("b"), ID: 3})
 	c.create(Request{Key: []byte("c"), ID: 3})
 	c.want("3@1 created", `-1@1 created canceled "mvcc: duplicate watch ID provided on the WatchStream"`)
-	if err := c.s.Refuse(t.Context(), errors.New("no")); err != nil {
+	if err := c.s.Reject(t.Context(), errors.New("no")); err != nil {
 		t.Fatal(err)
 	}
 	c.want(`-1@1 created canceled "no"`)
@@ -222,12 +222,12 @@ func TestCancel(t *testing.T) {
 	c.want("6@3 created", "6@3 canceled compacted 3")
 	cancel(6)
 	c.want("6@3 canceled")
-	if got := h.Stats(); got.Watchers != 1 || got.Lagging != 0 {
+	if got := h.Stats(); got.Watchers != 1 || got.Unsynced != 0 {
 		t.Errorf("stats %+v", got)
 	}
 }
 
-func TestCancelWhileLagging(t *testing.T) {
+func TestCancelWhileUnsynced(t *testing.T) {
 	st := newStore()
 	st.reads = make(chan struct{})
 	for range 10 {
@@ -250,14 +250,14 @@ func TestCancelWhileLagging(t *testing.T) {
 	if got != "0@11 canceled" {
 		t.Fatalf("got %s", got)
 	}
-	if st := h.Stats(); st.Lagging != 0 || st.Watchers != 0 {
+	if st := h.Stats(); st.Unsynced != 0 || st.Watchers != 0 {
 		t.Errorf("stats %+v", st)
 	}
 	c.create(Request{Key: []byte("b")})
 	c.want("1@11 created")
 }
 
-func TestFullOutboxLagsAndRecovers(t *testing.T) {
+func TestFullOutboxUnsyncsAndRecovers(t *testing.T) {
 	st := newStore()
 	h := NewHub(st, Options{OutboxEvents: 3})
 	c := connect(t, h)
@@ -268,7 +268,7 @@ func TestFullOutboxLagsAndRecovers(t *testing.T) {
 	for i := range n { // the client does not read
 		publish(h, st.write(put("a", fmt.Sprint(i)), put("b", "x")))
 	}
-	if got := h.Stats().Lagging; got != 2 {
+	if got := h.Stats().Unsynced; got != 2 {
 		t.Errorf("%d watchers lag, want 2", got)
 	}
 	next := map[int64]int64{0: 2, 1: 2}
@@ -289,7 +289,7 @@ func TestFullOutboxLagsAndRecovers(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.want(fmt.Sprintf("1@%d b=live/%d", n+2, n+2), fmt.Sprintf("-1@%d", n+2))
-	if got := h.Stats().Lagging; got != 0 {
+	if got := h.Stats().Unsynced; got != 0 {
 		t.Errorf("%d watchers lag after catching up", got)
 	}
 }
@@ -414,7 +414,7 @@ func TestRequestsWaitForAReader(t *testing.T) {
 	done := make(chan int)
 	go func() {
 		n := 0
-		for c.s.Refuse(ctx, errors.New("no")) == nil {
+		for c.s.Reject(ctx, errors.New("no")) == nil {
 			n++
 			if n == maxReplies {
 				cancel()

@@ -10,14 +10,14 @@ package watch
 type tail struct {
 	// from is the first revision that the tail covers. The tail has all of the watcher's events from there to
 	// Hub.rev.
-	from int64
-	runs []*Events
+	from    int64
+	batches []*Events
 }
 
 // startTail makes Publish buffer all subsequent events of an unsynced watcher.
 func (h *Hub) startTail(w *watcher) {
 	w.tail = &tail{from: h.rev + 1}
-	h.live.add(w)
+	h.index.add(w)
 }
 
 // appendTail buffers the events of one batch. It returns false if the buffer is full.
@@ -26,20 +26,20 @@ func (h *Hub) appendTail(w *watcher, evs *Events) bool {
 		return true
 	}
 	s := w.stream
-	if s.tailEvents+len(evs.List) > h.o.OutboxEvents || s.tailBytes+evs.bytes > h.o.OutboxBytes || h.isFull() {
+	if s.tailEvents+len(evs.List) > h.opts.OutboxEvents || s.tailBytes+evs.bytes > h.opts.OutboxBytes || h.isFull() {
 		return false
 	}
-	evs.memory.hold()
+	evs.memory.retain()
 	s.tailEvents += len(evs.List)
 	s.tailBytes += evs.bytes
-	w.tail.runs = append(w.tail.runs, evs)
+	w.tail.batches = append(w.tail.batches, evs)
 	return true
 }
 
 // dropTail discards the tail of a watcher, if it has one.
 func (h *Hub) dropTail(w *watcher) {
 	if w.tail != nil {
-		h.live.remove(w)
+		h.index.remove(w)
 		w.releaseTail()
 	}
 }
@@ -51,24 +51,24 @@ func (h *Hub) hasCaughtUp(w *watcher) bool {
 
 // markSynced finishes the replay of a watcher that has caught up, and moves its tail to the outbox. If the
 // outbox is full, the watcher becomes unsynced again.
-func (h *Hub) makeLive(w *watcher) {
-	w.state = live
-	h.stats.Lagging--
+func (h *Hub) markSynced(w *watcher) {
+	w.state = stateSynced
+	h.stats.Unsynced--
 	if w.tail == nil {
-		h.live.add(w)
+		h.index.add(w)
 		return
 	}
 	defer w.releaseTail()
-	for _, evs := range w.tail.runs {
+	for _, evs := range w.tail.batches {
 		if evs = evs.since(w.next); len(evs.List) > 0 && !w.stream.offer(w, evs) {
-			h.startLagging(w, evs.List[0].Kv.ModRevision)
+			h.markUnsynced(w, evs.List[0].Kv.ModRevision)
 			return
 		}
 	}
 }
 
 func (w *watcher) releaseTail() {
-	for _, evs := range w.tail.runs {
+	for _, evs := range w.tail.batches {
 		w.stream.tailEvents -= len(evs.List)
 		w.stream.tailBytes -= evs.bytes
 		evs.memory.release()

@@ -12,20 +12,20 @@ import (
 type watcherState uint8
 
 const (
-	live      watcherState = iota // in the hub's index
-	lagging                       // replaying history
-	compacted                     // its next revision is compacted; the client still has to cancel it
-	gone                          // canceled, or its stream was closed
+	stateSynced    watcherState = iota // in the hub's index
+	stateUnsynced                      // replaying history
+	stateCompacted                     // its next revision is compacted; the client still has to cancel it
+	stateCanceled                      // canceled, or its stream was closed
 )
 
 // watcher is one watched key or range of a stream.
 type watcher struct {
-	stream *Stream
-	id     int64
-	key    []byte
-	end    []byte // nil means unbounded, unless singleKey is set
-	single bool   // watches only key, not a range
-	start  int64  // the start revision that the client requested
+	stream    *Stream
+	id        int64
+	key       []byte
+	end       []byte // nil means unbounded, unless singleKey is set
+	singleKey bool   // watches only key, not a range
+	start     int64  // the start revision that the client requested
 
 	noPut, noDelete            bool
 	prevKV, progress, fragment bool
@@ -38,30 +38,30 @@ type watcher struct {
 	next int64
 	// unsyncedFromRev and unsyncedAtHubRev are the values of next and Hub.rev when the watcher last became
 	// unsynced. They are guarded like next.
-	lagFrom, lagHubRev int64
+	unsyncedFromRev, unsyncedAtHubRev int64
 	// tail is guarded by Hub.mu. Only an unsynced watcher may have one.
 	tail *tail
 
 	// The stream's goroutine owns the fields below.
 
 	// UserData is reserved for the send function passed to Run.
-	Note any
+	UserData any
 	// dropped is true once Drop has been called or the cancel response has been sent.
 	dropped bool
 	// sentSinceTick is true if events were sent since the last progress tick.
-	busy bool
+	sentSinceTick bool
 	// replayed holds the events of the current replay step, which owns it until the step is done.
 	replayed []*mvccpb.Event
 	// coalesceInto is the index of the item into which Stream.coalesce merges the watcher's later events. It
 	// is valid only during round coalesceRound.
-	joinRound uint64
-	joinInto  int
+	coalesceRound uint64
+	coalesceInto  int
 }
 
 // Range returns the watched key range. As in a request, end is empty for a single key and {0} for no upper
 // bound.
 func (w *watcher) Range() (key, end []byte) {
-	if !w.single && w.end == nil {
+	if !w.singleKey && w.end == nil {
 		return w.key, []byte{0}
 	}
 	return w.key, w.end
@@ -69,14 +69,14 @@ func (w *watcher) Range() (key, end []byte) {
 
 // keyRange returns the watched keys as an mvcc.KeyRange.
 func (w *watcher) keyRange() mvcc.KeyRange {
-	if w.single {
+	if w.singleKey {
 		return mvcc.KeyRange{From: w.key, To: append(slices.Clip(w.key), 0)}
 	}
 	return mvcc.KeyRange{From: w.key, To: w.end}
 }
 
 // numVariants is the number of combinations of the noPut, noDelete and prevKV options.
-const variants = 8
+const numVariants = 8
 
 // variant returns the index of the watcher's combination of options. Watchers with the same keys and variant
 // receive the same events.
@@ -96,7 +96,7 @@ func (w *watcher) filter(list []*mvccpb.Event) []*mvccpb.Event {
 	}
 	var out []*mvccpb.Event
 	for _, ev := range list {
-		if !w.filtered(ev) {
+		if !w.excludes(ev) {
 			out = append(out, ev)
 		}
 	}
@@ -104,7 +104,7 @@ func (w *watcher) filter(list []*mvccpb.Event) []*mvccpb.Event {
 }
 
 // excludes reports whether the watcher filters out this type of event.
-func (w *watcher) filtered(ev *mvccpb.Event) bool {
+func (w *watcher) excludes(ev *mvccpb.Event) bool {
 	if ev.Type == mvccpb.Event_DELETE {
 		return w.noDelete
 	}
@@ -112,6 +112,6 @@ func (w *watcher) filtered(ev *mvccpb.Event) bool {
 }
 
 // isEmptyRange reports whether the range [key, end) contains no keys.
-func emptyRange(key, end []byte) bool {
+func isEmptyRange(key, end []byte) bool {
 	return len(end) != 0 && bytes.Compare(key, end) >= 0
 }

@@ -11,30 +11,30 @@ import (
 
 // ExplainPermissionError adds details to a permission error: who owns the file, which user the process runs
 // as, and how to fix it. It returns other errors unchanged.
-func ExplainDenied(err error) error {
+func ExplainPermissionError(err error) error {
 	path := deniedPath(err)
 	if path == "" {
 		return err
 	}
 	// The file may not exist yet, or its directory may be inaccessible. Use the nearest accessible parent.
-	info, failed := os.Stat(path)
-	for failed != nil && filepath.Dir(path) != path {
+	info, statErr := os.Stat(path)
+	for statErr != nil && filepath.Dir(path) != path {
 		path = filepath.Dir(path)
-		info, failed = os.Stat(path)
+		info, statErr = os.Stat(path)
 	}
-	if failed != nil {
+	if statErr != nil {
 		return err
 	}
-	user, groups := os.Getuid(), groupsOfProcess()
+	user, groups := os.Getuid(), processGroups()
 	if user < 0 { // this system has no user IDs
 		return err
 	}
-	need := "read it"
+	action := "read it"
 	if info.IsDir() {
-		need = "use that directory"
+		action = "use that directory"
 	}
 	return fmt.Errorf("%w; %s has mode %04o and belongs to %s, but this process runs as user %d with the groups %v: let that user %s (chown %d, or chmod)",
-		err, path, info.Mode().Perm(), ownerOf(info), user, groups, need, user)
+		err, path, info.Mode().Perm(), ownerOf(info), user, groups, action, user)
 }
 
 // deniedPath returns the path in a permission error, or "" for any other error.
@@ -60,7 +60,7 @@ func deniedPath(err error) string {
 	return ""
 }
 
-func groupsOfProcess() []int {
+func processGroups() []int {
 	groups, _ := os.Getgroups() // if this fails, only the primary group is reported
 	groups = append(groups, os.Getgid())
 	slices.Sort(groups)

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestExplainDenied(t *testing.T) {
+func TestExplainPermissionError(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "file")
 	if err := errors.Join(os.WriteFile(file, nil, 0o600), os.Chmod(dir, 0o750)); err != nil {
@@ -30,7 +30,7 @@ func TestExplainDenied(t *testing.T) {
 		{"missing file", &fs.PathError{Op: "open", Path: file, Err: fs.ErrNotExist}, nil},
 		{"no file", fs.ErrPermission, nil},
 	} {
-		got := ExplainDenied(c.err)
+		got := ExplainPermissionError(c.err)
 		if !errors.Is(got, c.err) || c.want == nil && got.Error() != c.err.Error() {
 			t.Errorf("%s: %v", c.name, got)
 		}

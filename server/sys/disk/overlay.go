@@ -30,8 +30,8 @@ type overlay struct {
 type overlayFile struct {
 	// basePath is the path of the underlying file on disk, or "" for a new file. Only its first baseBytes are
 	// still valid.
-	below                 string
-	belowBytes, sizeBytes int64
+	basePath             string
+	baseBytes, sizeBytes int64
 	// writes override the bytes of the underlying file. Later writes override earlier ones.
 	writes []overlayWrite
 }
@@ -57,8 +57,8 @@ func (o *overlay) Open(name string) (File, error) {
 		return nil, err
 	}
 	h := &overlayHandle{o: o, file: f}
-	if f.below != "" {
-		if h.below, err = os.Open(f.below); err != nil {
+	if f.basePath != "" {
+		if h.base, err = os.Open(f.basePath); err != nil {
 			return nil, err
 		}
 	}
@@ -71,29 +71,29 @@ func (o *overlay) find(name string) (*overlayFile, error) {
 	if f := o.files[name]; f != nil {
 		return f, nil
 	}
-	if o.hidden(name) {
+	if o.isRemoved(name) {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
 	}
 	info, err := os.Stat(name)
 	if err != nil {
 		return nil, err
 	}
-	f := &overlayFile{below: name, belowBytes: info.Size(), sizeBytes: info.Size()}
+	f := &overlayFile{basePath: name, baseBytes: info.Size(), sizeBytes: info.Size()}
 	o.files[name] = f
 	return f, nil
 }
 
 // isRemoved reports whether a path, or one of its parent directories, was removed.
-func (o *overlay) hidden(name string) bool {
+func (o *overlay) isRemoved(name string) bool {
 	for {
 		if f, known := o.files[name]; known && f == nil {
 			return true
 		}
-		up := path.Dir(name)
-		if up == name {
+		parent := path.Dir(name)
+		if parent == name {
 			return false
 		}
-		name = up
+		name = parent
 	}
 }
 
@@ -109,13 +109,13 @@ func (o *overlay) List(dir string) ([]string, error) {
 	defer o.mu.Unlock()
 	dir = path.Clean(dir)
 	var names []string
-	if !o.hidden(dir) {
+	if !o.isRemoved(dir) {
 		entries, err := os.ReadDir(dir)
 		if err != nil && !(o.dirs[dir] && errors.Is(err, fs.ErrNotExist)) {
 			return nil, err
 		}
 		for _, e := range entries {
-			if !o.hidden(path.Join(dir, e.Name())) {
+			if !o.isRemoved(path.Join(dir, e.Name())) {
 				names = append(names, e.Name())
 			}
 		}
@@ -156,8 +156,8 @@ func (o *overlay) RemoveAll(name string) error {
 	defer o.mu.Unlock()
 	name = path.Clean(name)
 	for other := range o.files {
-		for up := other; up != path.Dir(up); up = path.Dir(up) {
-			if up == name {
+		for parent := other; parent != path.Dir(parent); parent = path.Dir(parent) {
+			if parent == name {
 				delete(o.files, other)
 			}
 		}
@@ -185,9 +185,9 @@ func (o *overlay) Lock(name string) (io.Closer, error) {
 
 // overlayHandle is an open file.
 type overlayHandle struct {
-	o     *overlay
-	file  *overlayFile
-	below *os.File // nil for a new file
+	o    *overlay
+	file *overlayFile
+	base *os.File // nil for a new file
 }
 
 func (h *overlayHandle) ReadAt(b []byte, offset int64) (int, error) {
@@ -198,8 +198,8 @@ func (h *overlayHandle) ReadAt(b []byte, offset int64) (int, error) {
 	short := n < len(b)
 	b = b[:n]
 	clear(b)
-	if fromBelow := min(int64(n), f.belowBytes-offset); fromBelow > 0 {
-		if _, err := h.below.ReadAt(b[:fromBelow], offset); err != nil {
+	if fromBase := min(int64(n), f.baseBytes-offset); fromBase > 0 {
+		if _, err := h.base.ReadAt(b[:fromBase], offset); err != nil {
 			return 0, err
 		}
 	}
@@ -233,7 +233,7 @@ func (h *overlayHandle) Truncate(sizeBytes int64) error {
 	h.o.mu.Lock()
 	defer h.o.mu.Unlock()
 	f := h.file
-	f.belowBytes, f.sizeBytes = min(f.belowBytes, sizeBytes), sizeBytes
+	f.baseBytes, f.sizeBytes = min(f.baseBytes, sizeBytes), sizeBytes
 	for i, w := range f.writes {
 		f.writes[i].bytes = w.bytes[:min(max(sizeBytes-w.offset, 0), int64(len(w.bytes)))]
 	}
@@ -243,8 +243,8 @@ func (h *overlayHandle) Truncate(sizeBytes int64) error {
 func (h *overlayHandle) Sync() error { return nil }
 
 func (h *overlayHandle) Close() error {
-	if h.below == nil {
+	if h.base == nil {
 		return nil
 	}
-	return h.below.Close()
+	return h.base.Close()
 }

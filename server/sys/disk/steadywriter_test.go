@@ -7,18 +7,18 @@ import (
 	"testing"
 )
 
-func TestSteadyWriter(t *testing.T) {
+func TestSyncingWriter(t *testing.T) {
 	f, err := os.Create(filepath.Join(t.TempDir(), "file"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	w, part := SteadyWriter{File: f}, bytes.Repeat([]byte("steady"), 50_000)
+	w, part := SyncingWriter{File: f}, bytes.Repeat([]byte("steady"), 50_000)
 	var want []byte
 	for range 10 {
 		if n, err := w.Write(part); n != len(part) || err != nil {
 			t.Fatalf("wrote %d of %d bytes: %v", n, len(part), err)
 		}
-		if want = append(want, part...); w.unsynced >= steadyBytes {
+		if want = append(want, part...); w.unsynced >= syncIntervalBytes {
 			t.Errorf("%d bytes are not synced", w.unsynced)
 		}
 	}

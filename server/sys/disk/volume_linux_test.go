@@ -8,7 +8,7 @@ import (
 )
 
 // The volume size matches the output of df.
-func TestVolumeIsAsDfSays(t *testing.T) {
+func TestVolumeMatchesDf(t *testing.T) {
 	dir := t.TempDir()
 	out, err := exec.Command("df", "--block-size=1", "--output=used,avail", dir).Output()
 	if err != nil {

@@ -25,7 +25,7 @@ func TestGCPercent(t *testing.T) {
 	}
 }
 
-func TestNextRoom(t *testing.T) {
+func TestNextHeadroom(t *testing.T) {
 	const mib = int64(1) << 20
 	for _, tc := range []struct {
 		room, limit int64
@@ -39,7 +39,7 @@ func TestNextRoom(t *testing.T) {
 		{32 * mib, 0, 2 * time.Second, 24 * mib}, // one with little to do
 		{5 * mib, 0, 2 * time.Second, 4 * mib},
 	} {
-		if got := nextRoom(tc.room, tc.limit, tc.interval); got != tc.want {
+		if got := nextHeadroom(tc.room, tc.limit, tc.interval); got != tc.want {
 			t.Errorf("room for %d MiB, limit %d MiB, %v: got %d MiB, want %d", tc.room/mib, tc.limit/mib, tc.interval, got/mib, tc.want/mib)
 		}
 	}
@@ -50,7 +50,7 @@ func TestPaceFollowsTheHeap(t *testing.T) {
 	t.Setenv("GOGC", "")
 	defer debug.SetGCPercent(debug.SetGCPercent(100))
 	runtime.GC()
-	started, stop := pace(0)
+	started, stop := startPacer(0)
 	defer stop()
 	percent := func() int {
 		now := []metrics.Sample{{Name: "/gc/gogc:percent"}}
@@ -74,10 +74,10 @@ func TestPaceFollowsTheHeap(t *testing.T) {
 }
 
 // An idle member returns the memory of its last requests to the OS.
-func TestGarbageGoesAtRest(t *testing.T) {
+func TestIdleMemberFreesMemory(t *testing.T) {
 	t.Setenv("GOGC", "")
 	defer debug.SetGCPercent(debug.SetGCPercent(100))
-	started, stop := pace(0)
+	started, stop := startPacer(0)
 	defer stop()
 	started()
 	runtime.GC()
@@ -90,7 +90,7 @@ func TestGarbageGoesAtRest(t *testing.T) {
 	clear(garbage)
 	before := held()
 	runtime.KeepAlive(garbage)
-	for deadline := time.Now().Add(4 * restTime); held() > before-24<<20; time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(4 * idleTimeout); held() > before-24<<20; time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("%d MB are held, %d before", held()>>20, before>>20)
 		}

@@ -6,12 +6,12 @@ const (
 	reservePercent = 15
 	// minGoPercent is the share of a container's memory that the Go heap always gets, however large RocksDB's
 	// caches are.
-	leastGoPercent = 25
+	minGoPercent = 25
 )
 
 // Limit returns the Go heap limit for a container with totalBytes of memory, rounded down to whole MiB.
 // nativeBytes is the memory that RocksDB uses.
 func Limit(totalBytes, nativeBytes int64) int64 {
 	percent := func(p int64) int64 { return totalBytes/100*p + totalBytes%100*p/100 }
-	return max(percent(100-reservePercent)-nativeBytes, percent(leastGoPercent)) &^ (1<<20 - 1)
+	return max(percent(100-reservePercent)-nativeBytes, percent(minGoPercent)) &^ (1<<20 - 1)
 }

@@ -15,26 +15,26 @@ const (
 	// apart, since it then only wastes memory. It is at most 1/headroomDivisor of the heap limit, or
 	// minGCPercent of the live heap if that is larger. The index and the memory engine's rows contain no
 	// pointers, so collecting a large heap is cheap.
-	leastRoomBytes, greatestRoomBytes = 4 << 20, 40 << 20
-	roomShare                         = 8
-	shortInterval, longInterval       = 500 * time.Millisecond, time.Second
-	leastGCPercent                    = 10
+	minHeadroomBytes, maxHeadroomBytes = 4 << 20, 40 << 20
+	headroomDivisor                    = 8
+	shortInterval, longInterval        = 500 * time.Millisecond, time.Second
+	minGCPercent                       = 10
 	// minLiveBytesForHugePages is the live heap size at which the whole heap gets huge pages, instead of only
 	// its beginning.
-	leastHugeLiveBytes = 24 << 20
+	minLiveBytesForHugePages = 24 << 20
 	// hugeBytes is how much of a large heap is backed by huge pages; it equals the default quota. Go's
 	// bookkeeping costs a thousandth of that size, so a small heap gets huge pages only for its first
 	// initialHugeBytes.
-	hugeBytes, firstHugeBytes = 2 << 30, 128 << 20
+	hugeBytes, initialHugeBytes = 2 << 30, 128 << 20
 	// minLimitBytesForHugePages is the smallest heap limit at which huge pages are used. Below it, half-empty
 	// pages would cost more than they save.
-	leastHugeLimitBytes = 340 << 20
+	minLimitBytesForHugePages = 340 << 20
 	// defaultGCPercent is Go's default GOGC. If GOGC is set in the environment, this package does not change
 	// it.
 	defaultGCPercent = 100
 	// idleTimeout is the time without a collection after which a member is considered idle. The memory of its
 	// last requests is then returned to the OS.
-	restTime = 5 * time.Second
+	idleTimeout = 5 * time.Second
 )
 
 // startPacer lets a busy small heap grow more than Go would by default, and other heaps less. Until stop is
@@ -45,29 +45,29 @@ const (
 // uses 1.7 times the anonymous memory, or 1.2 times with RocksDB. With GOGC=300 it uses 2.6 and 1.8 times the
 // memory. To measure this, run `metastore bench put --in-flight=1000 --connections=100 --server-pid=PID` (add
 // --key-space=1000000 for memory) with and without GOGC in the server's environment.
-func pace(limitBytes int64) (started, stop func()) {
+func startPacer(limitBytes int64) (started, stop func()) {
 	if os.Getenv("GOGC") != "" {
 		useHugePages(hugeBytes, limitBytes, 0)
 		return func() {}, func() {}
 	}
-	useHugePages(firstHugeBytes, limitBytes, 0)
-	p := &gcPacer{limitBytes: limitBytes, roomBytes: leastRoomBytes, last: time.Now(), percent: defaultGCPercent, stopped: make(chan struct{})}
-	p.rest = time.AfterFunc(restTime, p.free)
+	useHugePages(initialHugeBytes, limitBytes, 0)
+	p := &gcPacer{limitBytes: limitBytes, headroomBytes: minHeadroomBytes, lastGC: time.Now(), percent: defaultGCPercent, stopped: make(chan struct{})}
+	p.idleTimer = time.AfterFunc(idleTimeout, p.freeMemory)
 	p.starting.Store(true)
-	p.again()
+	p.adjust()
 	return p.started, func() {
 		close(p.stopped)
-		p.rest.Stop()
+		p.idleTimer.Stop()
 	}
 }
 
 // gcPacer adjusts GOGC after each garbage collection.
 type gcPacer struct {
-	limitBytes, roomBytes int64
-	last                  time.Time // time of the last collection
-	percent               int
-	stopped               chan struct{}
-	rest                  *time.Timer
+	limitBytes, headroomBytes int64
+	lastGC                    time.Time // time of the last collection
+	percent                   int
+	stopped                   chan struct{}
+	idleTimer                 *time.Timer
 	// hugePages is true once huge pages have been requested for the whole heap.
 	hugePages bool
 	// starting is true while the member loads its data. The heap then grows continuously, and the only
@@ -85,31 +85,31 @@ func (p *gcPacer) started() {
 	}
 }
 
-func (p *gcPacer) free() {
+func (p *gcPacer) freeMemory() {
 	p.freeing.Store(true)
 	debug.FreeOSMemory()
 }
 
 // gcSentinel is an unreferenced object whose finalizer runs after the next collection.
-type afterGC struct{ _ [16]byte }
+type gcSentinel struct{ _ [16]byte }
 
 // adjust sets GOGC and arranges to run again after the next collection. Finalizers run one at a time, so it
 // needs no lock.
-func (p *gcPacer) again() {
+func (p *gcPacer) adjust() {
 	select {
 	case <-p.stopped:
 		return
 	default:
 	}
 	if !p.freeing.Swap(false) {
-		p.rest.Reset(restTime)
+		p.idleTimer.Reset(idleTimeout)
 	}
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(live)
 	liveBytes := int64(live[0].Value.Uint64())
 	now := time.Now()
-	p.roomBytes, p.last = nextRoom(p.roomBytes, p.limitBytes, now.Sub(p.last)), now
-	percent := gcPercent(liveBytes, p.roomBytes)
+	p.headroomBytes, p.lastGC = nextHeadroom(p.headroomBytes, p.limitBytes, now.Sub(p.lastGC)), now
+	percent := gcPercent(liveBytes, p.headroomBytes)
 	if p.starting.Load() {
 		percent = max(percent, defaultGCPercent)
 	}
@@ -117,34 +117,34 @@ func (p *gcPacer) again() {
 		p.percent = percent
 		debug.SetGCPercent(percent)
 	}
-	if liveBytes >= leastHugeLiveBytes && !p.hugePages {
+	if liveBytes >= minLiveBytesForHugePages && !p.hugePages {
 		p.hugePages = true
 		go useHugePages(hugeBytes, p.limitBytes, liveBytes) // useHugePages forces a collection, which would block other finalizers
 	}
-	runtime.SetFinalizer(&afterGC{}, func(*afterGC) { p.again() })
+	runtime.SetFinalizer(&gcSentinel{}, func(*gcSentinel) { p.adjust() })
 }
 
 // nextHeadroom returns the headroom after a collection. interval is the time since the previous collection.
-func nextRoom(roomBytes, limitBytes int64, interval time.Duration) int64 {
+func nextHeadroom(headroomBytes, limitBytes int64, interval time.Duration) int64 {
 	switch {
 	case interval < shortInterval:
-		roomBytes += roomBytes / 2
+		headroomBytes += headroomBytes / 2
 	case interval > longInterval:
-		roomBytes -= roomBytes / 4
+		headroomBytes -= headroomBytes / 4
 	}
-	roomBytes = min(max(roomBytes, leastRoomBytes), greatestRoomBytes)
+	headroomBytes = min(max(headroomBytes, minHeadroomBytes), maxHeadroomBytes)
 	if limitBytes > 0 {
-		roomBytes = min(roomBytes, limitBytes/roomShare)
+		headroomBytes = min(headroomBytes, limitBytes/headroomDivisor)
 	}
-	return roomBytes
+	return headroomBytes
 }
 
 // gcPercent returns the GOGC value that gives a heap of liveBytes the given headroom. The value is quantized,
 // because each change briefly stops the world.
-func gcPercent(liveBytes, roomBytes int64) int {
-	percent := int(roomBytes * 100 / max(liveBytes, 4<<20))
+func gcPercent(liveBytes, headroomBytes int64) int {
+	percent := int(headroomBytes * 100 / max(liveBytes, 4<<20))
 	if percent >= 100 {
 		return percent / 25 * 25
 	}
-	return max(leastGCPercent, percent/5*5)
+	return max(minGCPercent, percent/5*5)
 }

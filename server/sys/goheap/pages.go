@@ -27,23 +27,23 @@ func useHugePages(size, limitBytes, liveBytes int64) {
 		// be as much garbage.
 		size = min(size, limitBytes/4*3-2*liveBytes)
 	}
-	if limitBytes > 0 && limitBytes < leastHugeLimitBytes || size <= 0 || !mayMap(size) {
+	if limitBytes > 0 && limitBytes < minLimitBytesForHugePages || size <= 0 || !canMap(size) {
 		return
 	}
 	// Go may zero all memory of a new slice, which would not fit in a small container. It does not zero a
 	// Builder's memory.
-	var later strings.Builder
-	later.Grow(int(size))
-	later.WriteByte(0) // an empty string has no address
+	var reservation strings.Builder
+	reservation.Grow(int(size))
+	reservation.WriteByte(0) // an empty string has no address
 	// An error means that huge pages are unavailable, in which case normal pages are used.
-	_ = unix.Madvise(unsafe.Slice(unsafe.StringData(later.String()), size), unix.MADV_HUGEPAGE)
-	runtime.KeepAlive(&later)
+	_ = unix.Madvise(unsafe.Slice(unsafe.StringData(reservation.String()), size), unix.MADV_HUGEPAGE)
+	runtime.KeepAlive(&reservation)
 	debug.FreeOSMemory()
 }
 
 // canMap reports whether the process can map size bytes of address space. If the Go runtime failed to map it,
 // the process would crash.
-func mayMap(size int64) bool {
+func canMap(size int64) bool {
 	b, err := unix.Mmap(-1, 0, int(size), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	return err == nil && unix.Munmap(b) == nil
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // New heap objects are backed by huge pages, and the address range reserved for later objects uses no memory.
-func TestHeapLiesInHugePages(t *testing.T) {
+func TestHeapUsesHugePages(t *testing.T) {
 	choice, err := os.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled")
 	if err != nil || strings.Contains(string(choice), "[never]") {
 		t.Skipf("this system gives no huge pages: %s%v", choice, err)
@@ -35,7 +35,7 @@ func TestHeapLiesInHugePages(t *testing.T) {
 }
 
 // The reserved address range uses no memory, not even briefly, if the process has used its heap before.
-func TestUsedHeapGrowsByNothing(t *testing.T) {
+func TestReservationUsesNoMemory(t *testing.T) {
 	for range 20 {
 		runtime.KeepAlive(bytes.Repeat([]byte{1}, 8<<20))
 		runtime.GC()

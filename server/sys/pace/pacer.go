@@ -12,24 +12,24 @@ const (
 	// maxPause is the longest pause. A unit of work may have been slow only because it waited for a disk or a
 	// slow client.
 	maxPause = 20 * time.Millisecond
-	// lingerTime is longer than a request waits for a CPU while background work occupies all of them.
-	crowdedTime = 50 * time.Millisecond
+	// lingerTimeout is longer than a request waits for a CPU while background work occupies all of them.
+	lingerTime = 50 * time.Millisecond
 )
 
-var stepped = make(chan struct{}, 1)
+var longTaskSignal = make(chan struct{}, 1)
 
 // SignalLongTask signals that a long-running task is active. Pacers call it, and so do long-running tasks
 // that never pause.
-func Step() {
+func SignalLongTask() {
 	select {
-	case stepped <- struct{}{}:
+	case longTaskSignal <- struct{}{}:
 	default:
 	}
 }
 
 // LongTaskSignal returns a channel that has a value if SignalLongTask was called since the last receive. The
 // process may have only one receiver.
-func Stepped() <-chan struct{} { return stepped }
+func LongTaskSignal() <-chan struct{} { return longTaskSignal }
 
 // Pacer inserts pauses between units of work. A nil Pacer never pauses. A Pacer is not safe for concurrent
 // use.
@@ -41,12 +41,12 @@ type Pacer struct {
 	// toward the next unit.
 	lastServed uint64
 	// linger is how long pausing continues after a request, and pauseUntil is the end of that period.
-	lasting     time.Duration
-	pausesUntil time.Time
+	linger     time.Duration
+	pauseUntil time.Time
 	// workStart is when the current unit of work started.
-	begun time.Time
+	workStart time.Time
 	// pendingPause is the sum of the pauses that were too short to take.
-	owed time.Duration
+	pendingPause time.Duration
 	// timer is nil until the first pause.
 	timer *time.Timer
 }
@@ -56,14 +56,14 @@ type Pacer struct {
 // CPUs are busy. served returns the number of requests served so far, excluding the paced work, and is called
 // after each unit.
 func New(share float64, served func() uint64) *Pacer {
-	return &Pacer{pauseRatio: 1/share - 1, served: served, lastServed: served(), begun: time.Now()}
+	return &Pacer{pauseRatio: 1/share - 1, served: served, lastServed: served(), workStart: time.Now()}
 }
 
 // NewLingering is like New, for work that many clients can start at once. If such work occupies all CPUs,
 // requests are waiting but none completes. So this Pacer keeps pausing for a while after the last request.
-func NewCrowded(share float64, served func() uint64) *Pacer {
+func NewLingering(share float64, served func() uint64) *Pacer {
 	p := New(share, served)
-	p.lasting = crowdedTime
+	p.linger = lingerTime
 	return p
 }
 
@@ -74,42 +74,42 @@ func (p *Pacer) Pause(ctx context.Context) error {
 	if p == nil {
 		return ctx.Err()
 	}
-	if pause := p.After(time.Since(p.begun)); pause > 0 {
+	if pause := p.After(time.Since(p.workStart)); pause > 0 {
 		if err := p.wait(ctx, pause); err != nil {
 			return err
 		}
 	}
-	p.begun = time.Now()
+	p.workStart = time.Now()
 	return ctx.Err()
 }
 
 // After returns how long to pause after a unit of work that took the given time. It is for callers that do
 // other work during the pause; all others should call Pause.
-func (p *Pacer) After(took time.Duration) time.Duration {
+func (p *Pacer) After(elapsed time.Duration) time.Duration {
 	if p == nil {
 		return 0
 	}
-	Step()
-	if !p.othersAreServed() {
-		p.owed = 0
+	SignalLongTask()
+	if !p.requestsActive() {
+		p.pendingPause = 0
 		return 0
 	}
-	p.owed = min(p.owed+time.Duration(float64(took)*p.pauseRatio), maxPause)
-	if p.owed < minPause {
+	p.pendingPause = min(p.pendingPause+time.Duration(float64(elapsed)*p.pauseRatio), maxPause)
+	if p.pendingPause < minPause {
 		return 0
 	}
-	pause := p.owed
-	p.owed = 0
+	pause := p.pendingPause
+	p.pendingPause = 0
 	return pause
 }
 
 // requestsActive reports whether a request was served since the last unit of work, or shortly before it.
-func (p *Pacer) othersAreServed() bool {
+func (p *Pacer) requestsActive() bool {
 	served := p.served()
 	if served == p.lastServed {
-		return time.Now().Before(p.pausesUntil)
+		return time.Now().Before(p.pauseUntil)
 	}
-	p.lastServed, p.pausesUntil = served, time.Now().Add(p.lasting)
+	p.lastServed, p.pauseUntil = served, time.Now().Add(p.linger)
 	return true
 }
 

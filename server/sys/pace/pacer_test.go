@@ -79,7 +79,7 @@ func TestPausesAfterARequest(t *testing.T) {
 		const piece = 5 * time.Millisecond
 		served := uint64(0)
 		count := func() uint64 { return served }
-		plain, crowded := New(0.5, count), NewCrowded(0.5, count)
+		plain, crowded := New(0.5, count), NewLingering(0.5, count)
 		served++
 		var plainPauses, crowdedPauses time.Duration
 		for range 100 {

@@ -10,50 +10,50 @@ import (
 )
 
 // after feeds the same sample for a duration, and reports whether a single CPU is then used.
-func after(c *choice, d time.Duration, s sample) bool {
-	for ; d > 0; d -= interval {
-		c.next(s)
+func after(c *governor, d time.Duration, s sample) bool {
+	for ; d > 0; d -= sampleInterval {
+		c.update(s)
 	}
-	return c.one
+	return c.singleCPU
 }
 
-func TestChoice(t *testing.T) {
-	var c choice
-	quiet, crowded := sample{waiting: 0.2, used: 0.8}, sample{waiting: 5, used: 0.8}
+func TestGovernor(t *testing.T) {
+	var c governor
+	quiet, crowded := sample{runnable: 0.2, usedCPUs: 0.8}, sample{runnable: 5, usedCPUs: 0.8}
 	step := func(what string, d time.Duration, s sample, want bool) {
 		t.Helper()
-		if one := after(&c, d, s); one != want {
-			t.Errorf("%s: one processor %v, want %v", what, one, want)
+		if singleCPU := after(&c, d, s); singleCPU != want {
+			t.Errorf("%s: one processor %v, want %v", what, singleCPU, want)
 		}
 	}
-	step("soon after the start", calmTime/2, quiet, false)
-	step("with much to do", time.Minute, sample{used: 1.5}, false)
-	step("with little to do", calmTime, quiet, true)
+	step("soon after the start", lowUsageDuration/2, quiet, false)
+	step("with much to do", time.Minute, sample{usedCPUs: 1.5}, false)
+	step("with little to do", lowUsageDuration, quiet, true)
 	step("while one is enough", time.Hour, quiet, true)
-	step("when many wait", interval, crowded, false)
-	step("after a calm second", calmTime, quiet, true)
-	step("when many wait again", interval, crowded, false)
-	step("the second try takes longer", calmTime, quiet, false)
-	step("and comes", calmTime, quiet, true)
+	step("when many wait", sampleInterval, crowded, false)
+	step("after a calm second", lowUsageDuration, quiet, true)
+	step("when many wait again", sampleInterval, crowded, false)
+	step("the second try takes longer", lowUsageDuration, quiet, false)
+	step("and comes", lowUsageDuration, quiet, true)
 	for range 20 {
-		after(&c, interval, crowded)
-		after(&c, longestPause-interval, quiet)
+		after(&c, sampleInterval, crowded)
+		after(&c, maxBackoff-sampleInterval, quiet)
 	}
-	step("never longer than the longest pause", interval, quiet, true)
-	step("with a large heap", interval, sample{heapBytes: largeHeapBytes + 1}, false)
+	step("never longer than the longest pause", sampleInterval, quiet, true)
+	step("with a large heap", sampleInterval, sample{heapBytes: largeHeapBytes + 1}, false)
 	step("as long as the heap is large", time.Hour, sample{heapBytes: largeHeapBytes + 1}, false)
 }
 
 // A member leaves single-CPU mode when it could use more CPUs, even if few goroutines are waiting.
-func TestOneProcessorIsGivenUp(t *testing.T) {
+func TestSaturatedCPUSwitchesToAllCPUs(t *testing.T) {
 	for what, c := range map[string]struct {
 		s      sample
 		within time.Duration
 	}{
-		"the processor is full": {sample{waiting: 1, used: 1}, 1200 * time.Millisecond},
-		"a large list is read":  {sample{used: 0.3, longWork: true}, interval},
+		"the processor is full": {sample{runnable: 1, usedCPUs: 1}, 1200 * time.Millisecond},
+		"a large list is read":  {sample{usedCPUs: 0.3, longTask: true}, sampleInterval},
 	} {
-		var choice choice
+		var choice governor
 		if !after(&choice, time.Minute, sample{}) || after(&choice, c.within, c.s) {
 			t.Errorf("one processor is still used %v after %s", c.within, what)
 		}
@@ -65,22 +65,22 @@ func TestPacedWorkIsNoticed(t *testing.T) {
 	if err := pace.New(1, func() uint64 { return 0 }).Pause(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if !m.read().longWork || m.read().longWork {
+	if !m.read().longTask || m.read().longTask {
 		t.Error("a step of long work was not noticed, or twice")
 	}
 }
 
 // An idle process uses one CPU, and switches to all CPUs once goroutines have to wait.
-func TestFollow(t *testing.T) {
+func TestAutoTune(t *testing.T) {
 	all := runtime.GOMAXPROCS(0)
 	if all == 1 {
 		t.Skip("there is one processor")
 	}
 	t.Setenv("GOMAXPROCS", "")
-	stop := Follow()
+	stop := AutoTune()
 	await := func(what string, n int) {
 		t.Helper()
-		for deadline := time.Now().Add(30 * time.Second); runtime.GOMAXPROCS(0) != n; time.Sleep(interval) {
+		for deadline := time.Now().Add(30 * time.Second); runtime.GOMAXPROCS(0) != n; time.Sleep(sampleInterval) {
 			if time.Now().After(deadline) {
 				t.Fatalf("%s: %d processors are used, want %d", what, runtime.GOMAXPROCS(0), n)
 			}
@@ -107,12 +107,12 @@ func TestFollow(t *testing.T) {
 }
 
 // An explicit GOMAXPROCS is respected.
-func TestFollowObeys(t *testing.T) {
+func TestAutoTuneRespectsGOMAXPROCS(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "2")
 	defer runtime.SetDefaultGOMAXPROCS()
 	runtime.GOMAXPROCS(2)
-	defer Follow()()
-	time.Sleep(calmTime + 3*interval)
+	defer AutoTune()()
+	time.Sleep(lowUsageDuration + 3*sampleInterval)
 	if n := runtime.GOMAXPROCS(0); n != 2 {
 		t.Errorf("%d processors are used, want 2", n)
 	}

@@ -139,7 +139,7 @@ func nospace(w *world, do pb.AlarmRequest_AlarmAction) state.Command {
 // reused.
 func (r *process) create(filling bool) {
 	w := r.w
-	i := state.KeyspaceInfo{Name: fmt.Sprintf("t%d", w.admins.IntN(maxKeyspaces+1+w.p.groups)), Filling: filling}
+	i := state.KeyspaceInfo{Name: fmt.Sprintf("t%d", w.admins.IntN(maxKeyspaces+1+w.p.groups)), Importing: filling}
 	i.Settings.QuotaBytes = w.admins.Int64N(3)
 	end := func() {}
 	if filling {
@@ -173,8 +173,8 @@ func (w *world) endImports() {
 	if r == nil || w.planted == plantLeftovers || len(r.requests[importsLane]) > 0 {
 		return
 	}
-	if slices.ContainsFunc(r.first.machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Filling || k.Info().From != 0 }) {
-		r.ask(importsLane, "end imports", r.all.AbandonImports, func(error) {})
+	if slices.ContainsFunc(r.first.machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Importing || k.Info().Replaces != 0 }) {
+		r.ask(importsLane, "end imports", r.all.AbortOrphanedImports, func(error) {})
 	}
 }
 
@@ -195,13 +195,13 @@ func (r *process) delete(k *keyspace) {
 
 // runImport imports the parts in order, opens the keyspace, and calls end. It stops early if the outcome of a
 // proposal is unknown.
-func (r *process) fillImport(k *keyspace, target *state.Keyspace, parts []state.Filling, end func()) {
-	next := state.OpenKeyspace(k.id)
+func (r *process) fillImport(k *keyspace, target *state.Keyspace, parts []state.ImportChunk, end func()) {
+	next := state.FinishImport(k.id)
 	if len(parts) > 0 {
-		next = state.FillKeyspace(k.id, parts[0])
+		next = state.ImportRows(k.id, parts[0])
 	}
 	r.request("import "+k.name, func(ctx context.Context) error {
-		return r.all.ProposeFor(ctx, auth.Identity{}, target, next)
+		return r.all.ProposeImport(ctx, auth.Identity{}, target, next)
 	}, func(err error) {
 		w := r.w
 		refused := errors.Is(err, state.ErrKeyspaceNotFound) || errors.Is(err, state.ErrKeyspaceExists) || errors.Is(err, state.ErrMalformed)
@@ -220,15 +220,15 @@ func (r *process) fillImport(k *keyspace, target *state.Keyspace, parts []state.
 
 // randomImport generates the parts of an import: a lease, and random puts, some of which use the lease. The
 // oracle records the puts as if they had been published.
-func (w *world) contents(k *keyspace) (parts []state.Filling) {
+func (w *world) contents(k *keyspace) (parts []state.ImportChunk) {
 	h := w.newLease(k, 1+w.rng.Int64N(3))
 	b := engine.NewBatch()
 	lease.Lease{ID: h.id, TTLSeconds: h.ttl / second}.Stage(b, state.KeyspacePrefix(k.id))
-	others, err := state.FillBatch(b)
+	others, err := state.MetaRows(b)
 	if err != nil {
 		w.failf("stage a lease: %v", err)
 	}
-	parts = []state.Filling{{Others: others}}
+	parts = []state.ImportChunk{{Meta: others}}
 	for range w.rng.IntN(12) {
 		i := w.rng.IntN(w.p.keys)
 		kv := &mvccpb.KeyValue{Key: []byte(keyName(i)), Value: []byte(w.freshValue())}
@@ -239,7 +239,7 @@ func (w *world) contents(k *keyspace) (parts []state.Filling) {
 		}
 		row := k.importing(w, kv)
 		if w.chance(0.3) {
-			parts = append(parts, state.Filling{})
+			parts = append(parts, state.ImportChunk{})
 		}
 		last := &parts[len(parts)-1]
 		last.Revisions = append(last.Revisions, row)
@@ -307,7 +307,7 @@ func (r *process) find(k *keyspace) *state.Keyspace {
 // decides it.
 func (r *process) answers(k *keyspace) bool {
 	g := r.in(k.placeAt(r.first.applied()).group.id)
-	return r.first.host.Current() && g != nil && g.host.Current() || r.w.planted == plantOldState
+	return r.first.host.IsCaughtUp() && g != nil && g.host.IsCaughtUp() || r.w.planted == plantOldState
 }
 
 // checkPurged checks that a member has no rows of deleted keyspaces.
@@ -315,7 +315,7 @@ func (g *groupHost) checkPurged() {
 	m := g.machine()
 	for s := range engine.Space(engine.SpaceCount) {
 		err := m.Options().Engine.Scan(s, engine.FirstKeyspace.Key(), engine.LocalRows.Key(), func(key, _ []byte) (bool, error) {
-			if id := state.KeyspaceID(binary.BigEndian.Uint32(key)); m.FindID(id) == nil && m.FindRetired(id) == nil {
+			if id := state.KeyspaceID(binary.BigEndian.Uint32(key)); m.FindID(id) == nil && m.FindSoftDeleted(id) == nil {
 				return false, fmt.Errorf("row %x of a deleted keyspace is left", key)
 			}
 			return true, nil

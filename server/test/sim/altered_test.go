@@ -53,7 +53,7 @@ func (w *world) alter(c *state.Command, index uint64) {
 		if w.neverFreezes(w.truth.placeIn(c.Body[4:])) {
 			c.Body = append(slices.Clone(c.Body[:8]), 0) // Only the switch stops writes.
 		}
-	case state.KindKeyspaceFill:
+	case state.KindImportRows:
 		if p := w.truth.placeIn(c.Body); p == nil || !p.restores() {
 			return
 		}
@@ -61,7 +61,7 @@ func (w *world) alter(c *state.Command, index uint64) {
 		if last && w.planted == plantNoGap || !last && w.planted == plantHalfRestored && index%2 == 0 {
 			c.Body = append(slices.Clone(c.Body[:4]), 0, 0) // no rows
 		}
-	case state.KindKeyspaceDiscard, state.KindKeyspaceRetire:
+	case state.KindKeyspaceDeleteAtRev, state.KindKeyspaceSoftDelete:
 		if w.planted == plantForgetRevs {
 			c.Body = slices.Concat(c.Body[:4], make([]byte, 8), c.Body[12:])
 		}

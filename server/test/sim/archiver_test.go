@@ -124,7 +124,7 @@ func (a *archiver) finish() {
 		if a.asked = w.leader(); a.asked == nil {
 			w.runUntil(w.now+second, nil)
 		}
-		a.ask(1<<20, func(more bool) { answered, done = true, !more && a.round.contents.Whole() })
+		a.ask(1<<20, func(more bool) { answered, done = true, !more && a.round.contents.Complete() })
 		if !w.runUntil(deadline, func() bool { return answered }) {
 			w.failf("the archiver does not catch up")
 		}
@@ -185,7 +185,7 @@ func (c *changesCall) collect(ctx context.Context) (err error) {
 		if r.w.planted == plantStaleChanges {
 			return nil
 		}
-		return r.all.In(k).ReadBarrier(ctx)
+		return r.all.Handle(k).ReadBarrier(ctx)
 	})
 	return err
 }
@@ -196,7 +196,7 @@ func (a *archiver) read(c *changesCall, maxBytes int) (more bool) {
 	w := a.w
 	w.setTime()
 	a.checkKept(c)
-	resp, err := changefeed.Read(c.sources, c.request, changefeed.ReadOptions{ClusterID: clusterID, MaxBytes: maxBytes, Now: time.Now().Add(keepTime - state.KeepTime)})
+	resp, err := changefeed.Read(c.sources, c.request, changefeed.ReadOptions{ClusterID: clusterID, MaxBytes: maxBytes, Now: time.Now().Add(keepTime - state.MaxCompactionHold)})
 	if errors.Is(err, engine.ErrClosed) { // A snapshot has replaced the state.
 		return true
 	}
@@ -222,9 +222,9 @@ func (g *groupHost) mayWaitForArchiver() bool {
 	if g.r.w.archiver == nil {
 		return false
 	}
-	waits := func(k *state.Keyspace) bool { return k.HasKeys() && k.KV().CompactRev() > k.KV().SweptTo() }
+	waits := func(k *state.Keyspace) bool { return k.HasKeys() && k.KV().CompactRev() > k.KV().OldestRetainedRev() }
 	m := g.machine()
-	return waits(m.Keyspace) || slices.ContainsFunc(m.Keyspaces(), waits) || slices.ContainsFunc(m.Retired(), waits)
+	return waits(m.Keyspace) || slices.ContainsFunc(m.Keyspaces(), waits) || slices.ContainsFunc(m.SoftDeleted(), waits)
 }
 
 // stepLater schedules the next apply step after a delay. Compaction holds expire by the synctest clock.

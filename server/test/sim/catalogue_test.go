@@ -70,7 +70,7 @@ func (t *groupTruth) list(w *world, m *state.Machine) {
 		t.current = t.current[:0]
 	}
 	for _, s := range m.Keyspaces() {
-		p, from := t.places[s.ID()], s.Info().From
+		p, from := t.places[s.ID()], s.Info().Replaces
 		switch {
 		case p != nil || !t.isFirst():
 		case from != 0:
@@ -93,7 +93,7 @@ func (t *groupTruth) list(w *world, m *state.Machine) {
 		}
 		// An aborted move or restore leaves a keyspace behind, possibly under an earlier name. Its group may
 		// have opened that keyspace before learning of the abort.
-		remains := from != 0 || s.Info().Frozen != 0 || !t.isFirst() && (s.Info().Filling || p.home.deleted != never)
+		remains := from != 0 || s.Info().FrozenFor != 0 || !t.isFirst() && (s.Info().Importing || p.home.deleted != never)
 		if l.deleted <= t.index {
 			w.failf("the keyspace %q has the ID of %q, which was deleted at %d", s.Info().Name, p.in.name, l.deleted)
 		}
@@ -116,7 +116,7 @@ func (t *groupTruth) discover(w *world, s *state.Keyspace) *keyspace {
 		w.stats[placedCount]++
 	}
 	k.home.seen, k.termBase = t.index, i.TermBase
-	if i.Filling {
+	if i.Importing {
 		k.home.opened = never
 	}
 	t.keyspaces[k.id], t.places[k.id] = k, k.place
@@ -138,15 +138,15 @@ func (t *groupTruth) noteLife(g *groupHost, index uint64, data []byte) {
 	}
 	for _, c := range commands {
 		switch c.Kind {
-		case state.KindKeyspaceFill:
+		case state.KindImportRows:
 			if p := t.placeIn(c.Body); p != nil && p.life.opened == never {
 				p.compacted = max(p.compacted, compactedBy(c.Body))
 			}
-		case state.KindKeyspaceOpen:
+		case state.KindImportFinish:
 			if p := t.placeIn(c.Body); p != nil {
 				t.open(index, p)
 			}
-		case state.KindKeyspaceDelete, state.KindKeyspaceDiscard:
+		case state.KindKeyspaceDelete, state.KindKeyspaceDeleteAtRev:
 			if p := t.placeIn(c.Body); p != nil && p.home.deleted == never && !p.home.away.last() { // The keyspace has not moved away.
 				p.home.deleted, t.gone = index, p.in
 				if p.group == t {
@@ -155,14 +155,14 @@ func (t *groupTruth) noteLife(g *groupHost, index uint64, data []byte) {
 			}
 		case state.KindKeyspacePlace:
 			t.place(w, index, c.Body)
-		case state.KindKeyspaceDisplace:
+		case state.KindPlacementRemove:
 			t.displacedAt = max(t.displacedAt, binary.BigEndian.Uint64(c.Body))
 			if p := t.placeIn(c.Body[8:]); p != nil {
 				p.life.deleted = min(p.life.deleted, index)
 			}
-		case state.KindKeyspaceFreeze, state.KindKeyspaceSwitch, state.KindKeyspaceAbandon:
+		case state.KindKeyspaceFreeze, state.KindKeyspaceSwitch, state.KindImportAbort:
 			t.noteMove(g, index, c)
-		case state.KindKeyspaceRetire, state.KindKeyspaceRevive, state.KindKeyspaceShelve, state.KindKeyspacePurge:
+		case state.KindKeyspaceSoftDelete, state.KindKeyspaceUndelete, state.KindPlacementSoftDelete, state.KindKeyspacePurge:
 			t.noteRetirement(w, index, c)
 		case state.KindAlarm:
 			r := &pb.AlarmRequest{}

@@ -168,7 +168,7 @@ func (w *world) call(r *process, o *op) {
 		return
 	}
 	known, asked := o.in.home.opened != never, w.stamp()
-	r.request("find "+o.in.name, func(ctx context.Context) error { return r.all.Await(ctx, o.in.name) }, func(err error) {
+	r.request("find "+o.in.name, func(ctx context.Context) error { return r.all.AwaitKeyspace(ctx, o.in.name) }, func(err error) {
 		switch {
 		case err != nil:
 		case r.seen(o.in) != nil:
@@ -216,7 +216,7 @@ func (w *world) callIn(r *process, o *op) {
 		if !o.ended {
 			o.gaveUp = w.now
 			if o.waiter != nil {
-				g.replica.Proposals.Forget(o.waiter)
+				g.replica.Proposals.Abandon(o.waiter)
 			}
 			w.end(o)
 		}

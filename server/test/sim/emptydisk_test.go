@@ -54,7 +54,7 @@ func (r *process) publish() {
 	self, known := r.first.machine().Member(r.m.id)
 	switch {
 	case known && self.Name != "":
-	case !known || !r.first.host.Current():
+	case !known || !r.first.host.IsCaughtUp():
 		again(nil)
 	default:
 		body := &pb.Member{ID: r.m.id, Name: addressOf(r.m.id)}

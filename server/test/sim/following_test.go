@@ -44,7 +44,7 @@ func (w *world) unfollowed() string {
 func (r *process) unfinished() string {
 	for _, g := range r.groups {
 		for _, k := range g.machine().Keyspaces() {
-			if i := k.Info(); i.From != 0 || i.Frozen != 0 || i.Filling {
+			if i := k.Info(); i.Replaces != 0 || i.FrozenFor != 0 || i.Importing {
 				return fmt.Sprintf("member %s has a keyspace that is not finished: %+v", g, *i)
 			}
 		}
@@ -72,8 +72,8 @@ func (r *process) unplaced() string {
 		if n := len(here.Keyspaces()); n != listed {
 			return fmt.Sprintf("member %s has %d keyspaces, and the catalogue %d", g, n, listed)
 		}
-		for _, k := range here.Retired() {
-			if home.FindRetired(k.ID()) == nil {
+		for _, k := range here.SoftDeleted() {
+			if home.FindSoftDeleted(k.ID()) == nil {
 				return fmt.Sprintf("member %s keeps the deleted keyspace %q", g, k.Info().Name)
 			}
 		}

@@ -75,7 +75,7 @@ func (g *groupHost) String() string { return nameIn(g.r.m.id, g.id) }
 
 // machine returns the current state.
 func (g *groupHost) machine() *state.Machine {
-	if g.host.Host != nil {
+	if g.host.Driver != nil {
 		return g.host.Machine()
 	}
 	return g.opened
@@ -90,14 +90,14 @@ func (g *groupHost) applied() uint64 {
 	return index
 }
 
-func (g *groupHost) log() *wal.Group { return replica.LogOf(g.r.log, g.id) }
+func (g *groupHost) log() *wal.Group { return replica.GroupLog(g.r.log, g.id) }
 
 // isLeader reports whether the member believes that it is the group's leader.
 func (g *groupHost) isLeader() bool { return g.replica.Status().IsLeader() }
 
 // wakeLoops schedules a step for each loop that the driver has woken.
 func (g *groupHost) wakeOwners() {
-	raft, log, apply, upkeep, read := g.host.Woken()
+	raft, log, apply, upkeep, read := g.host.PendingWakeups()
 	for o, woken := range [owners]bool{raft, log, apply, upkeep, read} {
 		if woken {
 			g.wake(owner(o))
@@ -154,22 +154,22 @@ func (g *groupHost) takeTurn(o owner) (more bool, err error) {
 	case raftOwner:
 		ticked := g.ticked
 		g.ticked = false
-		err = g.host.RaftTurn(ticked)
+		err = g.host.StepRaft(ticked)
 		if err == nil && g.r.m.process == g.r {
 			g.plantClocks(ticked)
 			g.removeUnknown()
 		}
 	case logOwner:
-		err = g.host.LogTurn()
+		err = g.host.StepWAL()
 	case applyOwner:
-		more, err = g.host.ApplyTurn()
+		more, err = g.host.StepApply()
 	case upkeepOwner:
 		// Occasionally flush even though no flush is due.
 		now := g.flushNow || g.r.w.chance(0.02)
 		g.flushNow = false
-		err = cmp.Or(g.host.UpkeepTurn(now), g.compactAll())
+		err = cmp.Or(g.host.StepFlush(now), g.compactAll())
 	case readOwner:
-		err = g.host.ReadTurn()
+		err = g.host.StepScan()
 	}
 	return more, err
 }
@@ -240,15 +240,15 @@ func (g *groupHost) config() driver.Config {
 	r := g.r
 	p := &r.w.p
 	return driver.Config{
-		ID: r.m.id, ClusterID: clusterID, Group: g.id, Groups: r.all, Incarnation: r.incarnation, Newcomer: r.newcomer && g.id == firstGroup, NoVoteTerm: g.noVoteTerm(),
+		ID: r.m.id, ClusterID: clusterID, Group: g.id, Groups: r.all, Incarnation: r.incarnation, NeedsAdmission: r.newcomer && g.id == firstGroup, NoVoteTerm: g.noVoteTerm(),
 		Log: &hostLog{Log: r.log, g: g}, Engines: g.engines, Machine: g.opened, Hub: g.hub, Events: hostEvents{g.hub, g},
-		Runtime: hostRuntime{r}, Observer: hostObserver{driver.Unobserved{}, g}, Logger: quiet,
+		Runtime: hostRuntime{r}, Observer: hostObserver{driver.NopObserver{}, g}, Logger: quiet,
 		WrapApplier:  func(a driver.Applier) driver.Applier { return hostApplier{a, g} },
 		WrapEvents:   func(e replica.Events) replica.Events { return groupEvents{e, g} },
 		TickInterval: time.Duration(p.tick) * time.Microsecond, ElectionTicks: electionTicks,
 		PreVote: p.preVote, InitialElectionTickAdvance: true,
-		SnapshotEntries: p.snapshotEntries, CatchUpEntries: p.catchUpEntries, CompactRows: p.compactRows, MinImageKeys: p.minImageKeys, LogLimits: p.logLimits,
+		SnapshotEntries: p.snapshotEntries, CatchUpEntries: p.catchUpEntries, CompactionBatchRows: p.compactRows, MinCheckpointKeys: p.minImageKeys, LogLimits: p.logLimits,
 		RequestTimeout: time.Duration(requestTimeout) * time.Microsecond,
-		OnGroups:       r.openMissing, OnRemoved: r.removedByPeers,
+		OnGroupAdded:   r.openMissing, OnRemoved: r.removedByPeers,
 	}
 }

@@ -64,7 +64,7 @@ func (p hostPeers) noteLost(m *raftpb.Message) {
 // proposal instead.
 func (p hostPeers) giveBack(m *raftpb.Message) {
 	if p.g.r.w.planted != plantLateWrites {
-		p.g.host.Unsent(m)
+		p.g.host.ProposalNotSent(m)
 		return
 	}
 	p.g.r.after(second, func() { p.Send([]*raftpb.Message{m}) })

@@ -169,7 +169,7 @@ func (r *process) goOnChanging() {
 	case r.w.now-c.began > requestTimeout:
 		r.changing = nil
 		if c.waiter != nil {
-			r.first.replica.Proposals.Forget(c.waiter)
+			r.first.replica.Proposals.Abandon(c.waiter)
 		}
 	case c.leaving && r.first.machine().Removed(c.what.Member.ID):
 		r.changing = nil

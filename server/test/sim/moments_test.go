@@ -71,7 +71,7 @@ func (a *archiver) checkAnswer(c *changesCall, resp *metastorepb.ChangesResponse
 		switch {
 		case slices.ContainsFunc(k.breaks, func(at int64) bool { return from < at && at <= now.Revision }):
 			want = metastorepb.ChangesBeginning_CHANGES_BEGIN_RESTORED
-		case changefeed.Begins(changed) && compacted > from+1:
+		case changefeed.Restarts(changed) && compacted > from+1:
 			want = metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP
 			w.stats[gapsCount]++
 		}
@@ -100,8 +100,8 @@ func (a *archiver) noteKept(c *changesCall, resp *metastorepb.ChangesResponse) {
 // checkHolds checks that compactions have waited for the archiver.
 func (a *archiver) checkKept(c *changesCall) {
 	for _, s := range c.sources {
-		if kept, ok := a.kept[s.Keyspace]; ok && time.Now().Before(kept.until) && s.Keyspace.KV().SweptTo() > kept.from {
-			a.w.failf("member %d removes rows of %q up to revision %d, but the archiver needs %d", c.r.m.id, s.Name, s.Keyspace.KV().SweptTo(), kept.from)
+		if kept, ok := a.kept[s.Keyspace]; ok && time.Now().Before(kept.until) && s.Keyspace.KV().OldestRetainedRev() > kept.from {
+			a.w.failf("member %d removes rows of %q up to revision %d, but the archiver needs %d", c.r.m.id, s.Name, s.Keyspace.KV().OldestRetainedRev(), kept.from)
 		}
 	}
 }
@@ -117,7 +117,7 @@ func (a *archiver) checkMoment(c *changesCall) {
 	}
 	now := moment{answers: len(a.round.answers)}
 	for _, got := range a.round.contents.Keyspaces() {
-		if got.Whole {
+		if got.Complete {
 			now.whole = append(now.whole, got.Position)
 		}
 	}
@@ -143,7 +143,7 @@ func (a *archiver) checkCluster(c *changesCall, contents *changefeed.Contents) {
 			w.failf("the moment from member %d has the keyspace%s as %q", id, k, got.Description.GetName())
 		case got.Position.Revision < c.acked[k]:
 			w.failf("the moment from member %d has revision %d%s, but %d was acknowledged before the call", id, got.Position.Revision, k, c.acked[k])
-		case got.Whole:
+		case got.Complete:
 			a.checkKeys(k, contents)
 		}
 	}
@@ -158,7 +158,7 @@ func (a *archiver) checkBetween(last moment, from *metastorepb.ChangesPosition) 
 		return
 	}
 	rev := from.Revision + 1 + a.rng.Int64N(to.Position.Revision-from.Revision)
-	contents := changefeed.NewContents(changefeed.ContentsOptions{Wanted: func(o uint32) bool { return o == origin }})
+	contents := changefeed.NewContents(changefeed.ContentsOptions{Filter: func(o uint32) bool { return o == origin }})
 	for _, resp := range a.round.answers[:last.answers] {
 		if err := contents.Add(resp); err != nil {
 			w.failf("replay a round: %v", err)
@@ -182,7 +182,7 @@ func (a *archiver) checkBetween(last moment, from *metastorepb.ChangesPosition) 
 func beginsIn(answers []*metastorepb.ChangesResponse, origin uint32) bool {
 	return slices.ContainsFunc(answers, func(resp *metastorepb.ChangesResponse) bool {
 		return slices.ContainsFunc(resp.Keyspaces, func(c *metastorepb.KeyspaceChanges) bool {
-			return c.Position.Origin == origin && changefeed.Begins(c)
+			return c.Position.Origin == origin && changefeed.Restarts(c)
 		})
 	})
 }
@@ -190,7 +190,7 @@ func beginsIn(answers []*metastorepb.ChangesResponse, origin uint32) bool {
 // checkKeys compares a completely archived keyspace with the history at its revision.
 func (a *archiver) checkKeys(k *keyspace, contents *changefeed.Contents) {
 	w, got := a.w, map[string]string{}
-	parts, err := contents.Parts(uint32(k.id))
+	parts, err := contents.Export(uint32(k.id))
 	if err == nil {
 		err = parts.Rows(func(rev int64, row []byte) error {
 			kv := &mvccpb.KeyValue{}

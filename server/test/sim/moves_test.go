@@ -34,7 +34,7 @@ func (w *world) moveAny() {
 func (r *process) hostFor(k *keyspace) *driver.Keyspace {
 	s := r.find(k)
 	if r.hosts[k.id] == nil && s != nil {
-		r.hosts[k.id] = r.all.In(s)
+		r.hosts[k.id] = r.all.Handle(s)
 	}
 	return r.hosts[k.id]
 }
@@ -45,7 +45,7 @@ func (r *process) seen(k *keyspace) *state.Keyspace {
 		return r.first.machine().Keyspace
 	}
 	h := r.hostFor(k)
-	if h == nil || r.all.Machine().Current(k.id) == nil || h.Keyspace().Gone() {
+	if h == nil || r.all.Machine().FindByOrigin(k.id) == nil || h.Keyspace().IsDeleted() {
 		return nil
 	}
 	return h.Keyspace()
@@ -57,7 +57,7 @@ func (o *op) hasLeft() bool {
 		return false
 	}
 	s := o.at.of(o.process.in(o.at.group.id).machine())
-	return s == nil || s.Info().Frozen != 0
+	return s == nil || s.Info().FrozenFor != 0
 }
 
 // retryProposal retries a rejected command at the keyspace's current placement.

@@ -136,7 +136,7 @@ func (w *world) connectionsClosed(id uint64) {
 
 // connectionClosed notifies the process that a peer's process has exited, or appears to have.
 func (r *process) connectionClosed(id uint64) {
-	r.after(r.w.travelTime(), func() { r.all.ProcessEnded(id) })
+	r.after(r.w.travelTime(), func() { r.all.ProcessExited(id) })
 }
 
 // checkSent checks invariant 3: a message to a peer relies only on state that is durable.
@@ -177,7 +177,7 @@ func (w *world) deliver(sender *groupHost, to uint64, b []byte) {
 		return
 	}
 	r := target.process
-	if r.first.host.Refuses(from) {
+	if r.first.host.RejectsAsRemoved(from) {
 		// The sender is told that it was removed, and stops permanently.
 		if s := w.member(from); s != nil && s.process != nil {
 			s.process.removedByPeers()

@@ -146,7 +146,7 @@ func (r *process) answerNewcomer(about uint64, reply func(*aboutNewcomer)) {
 	}
 	var a aboutNewcomer
 	r.ask(newcomerLane, fmt.Sprintf("answer %d, whose disk is empty", about), func(ctx context.Context) error {
-		a.Response = r.first.host.AnswerNewcomer(ctx)
+		a.Response = r.first.host.AdmissionResponse(ctx)
 		return ctx.Err()
 	}, func(err error) {
 		if err != nil || r.m.process != r {
@@ -202,7 +202,7 @@ func (r *process) connect() {
 			continue
 		}
 		w.after(w.travelTime(), func() {
-			if r.m.process == r && w.connected(r.m.id, to.m.id) && !to.first.host.Refuses(r.m.id) {
+			if r.m.process == r && w.connected(r.m.id, to.m.id) && !to.first.host.RejectsAsRemoved(r.m.id) {
 				to.run(func() { w.meet(r, to) })
 			}
 		})

@@ -129,7 +129,7 @@ func (g *groupHost) openState(o state.Options) (err error) {
 
 // checkIndexCheckpoint compares an index that was loaded from a checkpoint with one rebuilt from the rows.
 func (g *groupHost) checkImaged(e engine.Engine) error {
-	if g.opened.Imaged() == 0 {
+	if g.opened.CheckpointIndex() == 0 {
 		return nil
 	}
 	g.r.w.stats[imagesCount]++
@@ -170,17 +170,17 @@ func (r *process) openMissing() {
 }
 
 // openGroup opens an additional group and starts its driver.
-func (r *process) openGroup(i state.GroupInfo) (*driver.Host, error) {
+func (r *process) openGroup(i state.GroupInfo) (*driver.Driver, error) {
 	g := r.newHost(i.ID)
 	g.known = r.first.machine().ConfState()
-	if err := g.openState(state.Options{Home: r.first.machine}); err != nil {
+	if err := g.openState(state.Options{FirstGroupMachine: r.first.machine}); err != nil {
 		return nil, err
 	}
 	if err := r.fs.SyncDir(dataDir); err != nil { // The state must be durable before the WAL refers to it.
 		return nil, err
 	}
 	err := r.withLog(func() error {
-		if err := g.join(i.First); err != nil {
+		if err := g.join(i.InitialMembers); err != nil {
 			return err
 		}
 		return g.recover()
@@ -188,13 +188,13 @@ func (r *process) openGroup(i state.GroupInfo) (*driver.Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	g.hub = r.first.hub.Beside(g.opened.KV())
+	g.hub = r.first.hub.NewSibling(g.opened.KV())
 	if err := g.start(); err != nil {
 		return nil, err
 	}
 	r.w.tracef("%s opens the group, applied %d, log %d–%d", g, g.appliedIndex, g.log().FirstIndex(), g.log().LastIndex())
 	g.begin()
-	return g.host.Host, nil
+	return g.host.Driver, nil
 }
 
 // join bootstraps a group that is new on this member, if the member is one of the group's initial members.
@@ -204,7 +204,7 @@ func (g *groupHost) join(first []state.Member) error {
 	applied, _ := g.opened.Applied()
 	began := slices.ContainsFunc(first, func(m state.Member) bool { return m.ID == g.r.m.id })
 	switch {
-	case !began || log.HardState() != nil || log.LastIndex() > 0 || applied > state.First.Index:
+	case !began || log.HardState() != nil || log.LastIndex() > 0 || applied > state.BootstrapEntry.Index:
 		return nil
 	case applied == 0:
 		return g.bootstrap(first)

@@ -133,8 +133,8 @@ func (e hostEvents) Publish(revisions []state.RevisionEvents) {
 	e.Hub.Publish(revisions)
 }
 
-// WantsPrevs sometimes wrongly returns false, as if a watcher had been created just after the call.
-func (e hostEvents) WantsPrevs() bool { return e.Hub.WantsPrevs() && !e.g.r.w.chance(0.1) }
+// NeedsPrevKV sometimes wrongly returns false, as if a watcher had been created just after the call.
+func (e hostEvents) NeedsPrevKV() bool { return e.Hub.NeedsPrevKV() && !e.g.r.w.chance(0.1) }
 
 func (e hostEvents) Reset(watch.Source) {
 	if e.g.r.w.planted != plantWatchOldStore {
@@ -148,7 +148,7 @@ type groupEvents struct {
 	g *groupHost
 }
 
-func (e groupEvents) PublishOthers(events []state.KeyspaceEvents, deleted []*state.Keyspace) {
+func (e groupEvents) PublishKeyspaces(events []state.KeyspaceEvents, deleted []*state.Keyspace) {
 	for _, of := range events {
 		p := e.g.truth.places[of.Keyspace.ID()]
 		if p == nil {
@@ -160,7 +160,7 @@ func (e groupEvents) PublishOthers(events []state.KeyspaceEvents, deleted []*sta
 		}
 		p.publishing(e.g, of.Events)
 	}
-	e.Events.PublishOthers(e.g.misdirected(events), deleted)
+	e.Events.PublishKeyspaces(e.g.misdirected(events), deleted)
 }
 
 // expiryObserver records when a leader proposes to revoke expired leases.
@@ -169,7 +169,7 @@ type hostObserver struct {
 	g *groupHost
 }
 
-func (o hostObserver) Expiring(in state.KeyspaceID, term uint64, ids []lease.ID) {
+func (o hostObserver) LeasesExpired(in state.KeyspaceID, term uint64, ids []lease.ID) {
 	o.g.expiring(o.g.truth.places[in], term, ids)
 }
 
@@ -182,7 +182,7 @@ func (r *process) leave() {
 		return
 	}
 	for _, m := range r.w.members {
-		if m != r.m && m.process != nil && r.w.connected(r.m.id, m.id) && replica.MustTellRemoved(m.process.first.machine(), m.id, r.m.id) {
+		if m != r.m && m.process != nil && r.w.connected(r.m.id, m.id) && replica.ShouldNotifyRemoved(m.process.first.machine(), m.id, r.m.id) {
 			r.removedByPeers()
 			return
 		}

@@ -102,7 +102,7 @@ func (k *keyspace) placeAt(index uint64) *place {
 // keyspace.
 func (t *groupTruth) target(w *world, s *state.Keyspace) *place {
 	i := s.Info()
-	from := t.places[i.From]
+	from := t.places[i.Replaces]
 	if from == nil {
 		return nil
 	}
@@ -140,7 +140,7 @@ func (t *groupTruth) noteMove(g *groupHost, index uint64, c state.Command) {
 		if p.filling() && p.home.deleted == never && p.from.home.deleted == never && ready {
 			t.moved(g, index, p, binary.BigEndian.Uint64(c.Body[4:]))
 		}
-	case state.KindKeyspaceAbandon:
+	case state.KindImportAbort:
 		unfinished := p.home.opened == never // This includes imports.
 		if unfinished {
 			p.home.deleted = min(p.home.deleted, index)

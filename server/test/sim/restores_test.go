@@ -44,7 +44,7 @@ func (w *world) restoreAny() {
 // takeBackup copies a keyspace from a member.
 func (w *world) keep(k *keyspace, s *state.Keyspace) *earlierState {
 	c := &earlierState{values: map[string]string{}}
-	rev, err := s.CopyRevisions(0, noLimit, func(f state.Filling) error {
+	rev, err := s.CopyRevisions(0, noLimit, func(f state.ImportChunk) error {
 		c.rows = append(c.rows, f.Revisions...)
 		return nil
 	})
@@ -62,18 +62,18 @@ func (w *world) keep(k *keyspace, s *state.Keyspace) *earlierState {
 }
 
 // parts returns the batches that import the backup into target.
-func (c *earlierState) parts(w *world, target state.KeyspaceID) (parts []state.Filling) {
+func (c *earlierState) parts(w *world, target state.KeyspaceID) (parts []state.ImportChunk) {
 	b := engine.NewBatch()
 	for _, l := range c.leases {
 		l.Stage(b, state.KeyspacePrefix(target))
 	}
-	others, err := state.FillBatch(b)
+	others, err := state.MetaRows(b)
 	if err != nil {
 		w.failf("stage leases: %v", err)
 	}
-	parts = []state.Filling{{Others: others}}
+	parts = []state.ImportChunk{{Meta: others}}
 	for rows := range slices.Chunk(c.rows, 10) {
-		parts = append(parts, state.Filling{Revisions: rows})
+		parts = append(parts, state.ImportChunk{Revisions: rows})
 	}
 	return parts
 }
@@ -131,13 +131,13 @@ func (x *restore) begin() {
 	})
 }
 
-func (x *restore) fill(parts []state.Filling) {
+func (x *restore) fill(parts []state.ImportChunk) {
 	if len(parts) == 0 {
 		x.finish()
 		return
 	}
 	x.step("fill the target of the restore", func(ctx context.Context) error {
-		return x.r.all.ProposeFor(ctx, auth.Identity{}, x.target, state.FillKeyspace(x.target.ID(), parts[0]))
+		return x.r.all.ProposeImport(ctx, auth.Identity{}, x.target, state.ImportRows(x.target.ID(), parts[0]))
 	}, func() { x.fill(parts[1:]) })
 }
 
@@ -164,7 +164,7 @@ func (x *restore) abandon() {
 		return
 	}
 	x.ask("give up the restore", func(ctx context.Context) error {
-		return x.r.all.AbandonRestore(ctx, x.target)
+		return x.r.all.AbortRestore(ctx, x.target)
 	}, func(err error) {
 		if p := x.place; err == nil && p != nil && !p.filling() && p.home.deleted == never {
 			x.r.w.failf("member %d says that it has given up the restore%s, but it took effect", x.r.m.id, x.k)

@@ -48,7 +48,7 @@ func (l *life) cameBack(index uint64) bool {
 
 // recordSoftDeleteCommand records a command that soft-deletes, undeletes or purges a keyspace.
 func (t *groupTruth) noteRetirement(w *world, index uint64, c state.Command) {
-	if c.Kind == state.KindKeyspaceShelve {
+	if c.Kind == state.KindPlacementSoftDelete {
 		t.shelve(index, c.Body)
 		return
 	}
@@ -57,11 +57,11 @@ func (t *groupTruth) noteRetirement(w *world, index uint64, c state.Command) {
 		return
 	}
 	switch c.Kind {
-	case state.KindKeyspaceRetire:
+	case state.KindKeyspaceSoftDelete:
 		if !p.home.away.last() {
 			t.retire(index, p, binary.BigEndian.Uint64(c.Body[12:]))
 		}
-	case state.KindKeyspaceRevive:
+	case state.KindKeyspaceUndelete:
 		if p.home.cameBack(index) {
 			t.revive(w, index, p, string(c.Body[5:]))
 		}
@@ -164,7 +164,7 @@ func (r *process) retire(k *keyspace) {
 		return
 	}
 	r.request("retire "+k.name, func(ctx context.Context) error {
-		_, err := r.all.Retire(ctx, auth.Identity{}, s.ID())
+		_, err := r.all.SoftDelete(ctx, auth.Identity{}, s.ID())
 		return err
 	}, func(err error) {
 		if err == nil && k.deletedAt == 0 && k.home.away.last() {
@@ -183,13 +183,13 @@ func (w *world) undeleteAny() {
 	if r == nil {
 		return
 	}
-	all := r.all.Retired()
+	all := r.all.SoftDeleted()
 	if len(all) == 0 {
 		return
 	}
 	if w.admins.IntN(5) == 0 {
 		r.request("end a deleted keyspace", func(ctx context.Context) error {
-			_, err := r.all.EndRetired(ctx, true)
+			_, err := r.all.PurgeSoftDeleted(ctx, true)
 			return err
 		}, func(error) {})
 		return
@@ -198,7 +198,7 @@ func (w *world) undeleteAny() {
 	w.revivals++
 	name := fmt.Sprint("back-", w.revivals)
 	r.request(fmt.Sprintf("bring back %d as %s", id, name), func(ctx context.Context) error {
-		_, err := r.all.Revive(ctx, auth.Identity{}, id, name)
+		_, err := r.all.Undelete(ctx, auth.Identity{}, id, name)
 		return err
 	}, func(err error) {
 		if errors.Is(err, state.ErrKeyspaceExists) || errors.Is(err, state.ErrFormerName) {

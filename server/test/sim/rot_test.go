@@ -36,7 +36,7 @@ func rot(w *world, r *process) {
 	if m.lastSynced.holds(name, at) || m.lastWrite.holds(name, at) {
 		return
 	}
-	if err := m.disk.Rot(name, at*8+w.rng.Int64N(8)); err != nil {
+	if err := m.disk.InjectBitRot(name, at*8+w.rng.Int64N(8)); err != nil {
 		w.failf("flip a bit of %s: %v", name, err)
 	}
 	w.tracef("a bit of %s at offset %d of member %d flips", name, at, m.id)
@@ -80,13 +80,13 @@ func (r *process) foundRot(err error) bool {
 	if !m.rotten {
 		return false
 	}
-	corrupt := errors.Is(err, wal.ErrCorrupt) || errors.Is(err, engine.ErrCorrupt) || errors.Is(err, replica.ErrLogBroken)
+	corrupt := errors.Is(err, wal.ErrCorrupt) || errors.Is(err, engine.ErrCorrupt) || errors.Is(err, replica.ErrLogInconsistent)
 	text := err.Error()
 	if !corrupt || !strings.Contains(text, dataDir+"/") || !strings.Contains(text, "offset ") {
 		w.failf("member %d stops for a flipped bit and does not say so with file and offset: %v", m.id, err)
 	}
 	w.stats[detectedCount]++
 	m.rotten = false
-	m.disk.Mend()
+	m.disk.ClearBitRot()
 	return true
 }

@@ -101,7 +101,7 @@ func (g *groupHost) receive(t *transfer) {
 	r.spawn(func() {
 		err := g.host.ReceiveSnapshot(context.Background(), t.message, bytes.NewReader(t.stream))
 		switch {
-		case err == nil, errors.Is(err, replica.ErrSnapshotDamaged) && t.cutOff:
+		case err == nil, errors.Is(err, replica.ErrSnapshotCorrupt) && t.cutOff:
 		case r.fs.dead != nil, r.fs.fault != nil, r.m.rotten:
 			r.fail(fmt.Errorf("receive a snapshot: %w", err))
 			return

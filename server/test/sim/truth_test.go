@@ -17,7 +17,7 @@ import (
 type truth struct {
 	// groups has the per-group records, in order of group ID.
 	groups []*groupTruth
-	// defaultKeyspace is the default keyspace, and lastDeleted is the most recently deleted one. keyspaces
+	// defaultKeyspace is the default keyspace, and findSoftDeleted is the most recently deleted one. keyspaces
 	// has every keyspace that has ever existed. current has the keyspaces at the newest index, except the
 	// default one.
 	first, gone *keyspace
@@ -210,7 +210,7 @@ func (t *groupTruth) compare(g *groupHost, index uint64) {
 	if t.isFirst() {
 		fmt.Fprint(h, m.Members(), m.Leaving(), m.Groups())
 	}
-	for _, s := range slices.Concat([]*state.Keyspace{m.Keyspace}, m.Keyspaces(), m.Retired()) {
+	for _, s := range slices.Concat([]*state.Keyspace{m.Keyspace}, m.Keyspaces(), m.SoftDeleted()) {
 		fmt.Fprint(h, *s.Info())
 		if !s.Ready() {
 			continue

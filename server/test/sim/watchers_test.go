@@ -120,7 +120,7 @@ func (x *watcher) collect(responses int) {
 		s.Close() // The keyspace was deleted or undeleted, or the member does not have the revision yet.
 		return
 	}
-	if x.hub.Held() { // The hub sends nothing until the member has caught up.
+	if x.hub.IsReplaySuspended() { // The hub sends nothing until the member has caught up.
 		s.Close()
 		return
 	}
@@ -239,7 +239,7 @@ type forgetful struct {
 	w *world
 }
 
-func (f forgetful) History(from, to int64, maxBytes, largeBytes int, wanted mvcc.Wanted, fn func(rev int64, evs []*mvccpb.Event) error) (int64, error) {
+func (f forgetful) History(from, to int64, maxBytes, largeBytes int, wanted mvcc.HistoryFilter, fn func(rev int64, evs []*mvccpb.Event) error) (int64, error) {
 	dropped := f.w.chance(0.1)
 	return f.Source.History(from, to, maxBytes, largeBytes, wanted, func(rev int64, evs []*mvccpb.Event) error {
 		if dropped && rev == from {

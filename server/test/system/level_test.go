@@ -65,7 +65,7 @@ func TestFinishUpgrade(t *testing.T) {
 
 	old := members[0]
 	restart(old, *olderProgram)
-	if code := old.ExitCode(member.StartPatience); code != exit.Newer {
+	if code := old.ExitCode(member.StartPatience); code != exit.VersionTooOld {
 		t.Errorf("an older version on a member's data ends with %d:\n%s", code, member.Tail(old.Output.String(), 3))
 	}
 	old.Program = ""

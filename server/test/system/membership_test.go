@@ -140,7 +140,7 @@ func TestLostDataIsNoticed(t *testing.T) {
 			m.Dir += "-emptied"
 			m.ClusterState = state
 			m.Start()
-			if code := m.ExitCode(20 * time.Second); code != exit.Empty {
+			if code := m.ExitCode(20 * time.Second); code != exit.DataLost {
 				t.Fatalf("it ended with code %d", code)
 			}
 			if !strings.Contains(m.Output.String(), "has started before and its data is gone") {
@@ -166,7 +166,7 @@ func TestLostDataBesideMemberThatHangs(t *testing.T) {
 	empty.Dir += "-emptied"
 	lags.Signal(syscall.SIGCONT)
 	empty.Start()
-	if code := empty.ExitCode(30 * time.Second); code != exit.Empty {
+	if code := empty.ExitCode(30 * time.Second); code != exit.DataLost {
 		t.Fatalf("it ended with code %d", code)
 	}
 	hangs.Signal(syscall.SIGCONT)

@@ -208,8 +208,8 @@ func testFullVolume(t *testing.T, engine string, valueBytes int) {
 			t.Fatal("a member goes on with a full volume")
 		}
 	}
-	if code := full.ExitCode(member.Patience); code != exit.Full {
-		t.Errorf("exit code %d with a full volume, want %d", code, exit.Full)
+	if code := full.ExitCode(member.Patience); code != exit.DiskFull {
+		t.Errorf("exit code %d with a full volume, want %d", code, exit.DiskFull)
 	}
 	if out := full.Output.String(); !strings.Contains(strings.ToLower(out), "no space left on device") {
 		t.Errorf("it does not say why it stopped:\n%s", member.Tail(out, 5))
@@ -217,8 +217,8 @@ func testFullVolume(t *testing.T, engine string, valueBytes int) {
 	h.progress(50) // The other members continue.
 	// While the volume is full, the member fails to start, and does not report corruption.
 	full.Start()
-	if code := full.ExitCode(member.Patience); code != exit.Full {
-		t.Errorf("exit code %d at a start without room, want %d:\n%s", code, exit.Full, member.Tail(full.Output.String(), 5))
+	if code := full.ExitCode(member.Patience); code != exit.DiskFull {
+		t.Errorf("exit code %d at a start without room, want %d:\n%s", code, exit.DiskFull, member.Tail(full.Output.String(), 5))
 	}
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)

@@ -78,7 +78,7 @@ func runScenario(t *testing.T, name string, flags ...string) (*Report, error) {
 }
 
 // shortRuns lists short runs with their expected number of operations.
-var small = []struct {
+var shortRuns = []struct {
 	scenario   string
 	flags      string
 	operations int64
@@ -118,7 +118,7 @@ func TestSoakScenariosWithGRPCClient(t *testing.T) {
 }
 
 func testScenarios(t *testing.T, client string) {
-	for _, c := range small {
+	for _, c := range shortRuns {
 		t.Run(c.scenario+c.flags, func(t *testing.T) {
 			t.Parallel()
 			addr := startMember(t)
@@ -146,7 +146,7 @@ func testScenarios(t *testing.T, client string) {
 	}
 }
 
-func TestADurationEndsTheRun(t *testing.T) {
+func TestDurationLimitsRun(t *testing.T) {
 	p, err := runScenario(t, "put", "--endpoints="+startMember(t), "--duration=100ms")
 	if err != nil || p.Total.Operations == 0 || p.Seconds < 0.1 || p.Seconds > 30 {
 		t.Errorf("got %+v, %v", p, err)
@@ -170,7 +170,7 @@ func TestRate(t *testing.T) {
 	}
 }
 
-func TestBadFlagsAreNamed(t *testing.T) {
+func TestInvalidFlagErrors(t *testing.T) {
 	for flags, want := range map[string]string{
 		"--connections=0":                   "invalid --connections=0: must be 1 to 100000",
 		"--key-size=8":                      "invalid --key-size=8: must be 11 to 65536 with --prefix=bench/ and --key-space=10000",
@@ -189,7 +189,7 @@ func TestBadFlagsAreNamed(t *testing.T) {
 }
 
 // A server that accepts connections but never responds does not hang the run.
-func TestASilentServerIsGivenUp(t *testing.T) {
+func TestUnresponsiveServerTimesOut(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

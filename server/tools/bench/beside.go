@@ -15,88 +15,88 @@ import (
 
 // interferenceScenarios returns the scenarios that measure how a background task affects write latency. They
 // write without the task for the first half of the run, and concurrently with it for the second half.
-func besideScenarios() []Scenario {
+func interferenceScenarios() []Scenario {
 	return []Scenario{
 		{
 			Name: "watch-lag", Short: "Measure write latency with and without a watcher that repeatedly catches up from far behind",
-			flags: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.lagFlags} },
-			make:  func(r *run) scenario { return &lag{r: r} },
+			flags:  func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.lagFlags} },
+			create: func(r *run) scenario { return &watchLagScenario{r: r} },
 		},
 		{
 			Name: "snapshot", Short: "Measure write latency with and without continuous snapshots",
-			make: func(r *run) scenario { return &snapshots{r: r} },
+			create: func(r *run) scenario { return &snapshotScenario{r: r} },
 		},
 	}
 }
 
 // The kinds of writes that measureInterference records separately.
 const (
-	kindBeside = iota
-	kindAlone
+	kindConcurrent = iota
+	kindBaseline
 )
 
-var besideKinds = []string{"put beside", "put alone"}
+var interferenceKinds = []string{"put beside", "put alone"}
 
 // measureInterference first measures writes alone, and then while background runs. It stops background by
 // closing quit.
-func (r *run) beside(ctx context.Context, rec *recorder, name string, other func(quit chan struct{}) error) ([]Figure, error) {
+func (r *run) measureInterference(ctx context.Context, rec *recorder, name string, background func(quit chan struct{}) error) ([]Metric, error) {
 	half := func(kind int) error {
-		l := r.timed(besidePuts{puts{r}, kind}, rec)
-		l.limit = (r.c.Count + 1) / 2
-		l.deadline = time.Now().Add(r.c.Duration / 2)
-		return r.drive(ctx, l, r.c.InFlight)
+		l := r.newMeasuredLoop(taggedPuts{putWorkload{r}, kind}, rec)
+		l.limit = (r.config.Count + 1) / 2
+		l.deadline = time.Now().Add(r.config.Duration / 2)
+		return r.runLoop(ctx, l, r.config.InFlight)
 	}
-	if err := half(kindAlone); err != nil {
+	if err := half(kindBaseline); err != nil {
 		return nil, err
 	}
 	quit := make(chan struct{})
 	ended := make(chan error, 1)
-	go func() { ended <- other(quit) }()
-	err := half(kindBeside)
+	go func() { ended <- background(quit) }()
+	err := half(kindConcurrent)
 	close(quit)
 	err = errors.Join(err, <-ended)
 	rec.tick()
-	p99, longest := rec.at(kindBeside, 99), rec.at(kindBeside, 100)
-	return []Figure{
-		{"p99 beside " + name + ", to p99 alone", p99 / max(1, rec.at(kindAlone, 99)), "times"},
+	p99, longest := rec.percentileMicros(kindConcurrent, 99), rec.percentileMicros(kindConcurrent, 100)
+	return []Metric{
+		{"p99 beside " + name + ", to p99 alone", p99 / max(1, rec.percentileMicros(kindBaseline, 99)), "times"},
 		{"longest put beside " + name, longest / 1000, "ms"},
-		{"longest put alone", rec.at(kindAlone, 100) / 1000, "ms"},
+		{"longest put alone", rec.percentileMicros(kindBaseline, 100) / 1000, "ms"},
 	}, err
 }
 
 // taggedPuts is the put workload, with its latencies recorded under the given kind.
-type besidePuts struct {
-	puts
+type taggedPuts struct {
+	putWorkload
 	kind int
 }
 
-func (p besidePuts) next(s *slot) bool {
+func (p taggedPuts) next(s *worker) bool {
 	s.kind = p.kind
-	return p.puts.next(s)
+	return p.putWorkload.next(s)
 }
 
 // snapshotScenario streams snapshots continuously during the writes. It completes at least one.
-type snapshots struct {
-	r     *run
-	whole int
-	bytes int64
+type snapshotScenario struct {
+	r         *run
+	completed int
+	bytes     int64
 }
 
-func (n *snapshots) kinds() ([]string, int) { return besideKinds, len(besideKinds) }
+func (n *snapshotScenario) kinds() ([]string, int) { return interferenceKinds, len(interferenceKinds) }
 
-func (n *snapshots) close() {}
+func (n *snapshotScenario) close() {}
 
-func (n *snapshots) prepare(ctx context.Context, _ *recorder) error {
-	return n.r.fill(ctx, n.r.c.KeySpace)
+func (n *snapshotScenario) prepare(ctx context.Context, _ *recorder) error {
+	return n.r.preload(ctx, n.r.config.KeySpace)
 }
 
-func (n *snapshots) measure(ctx context.Context, rec *recorder) ([]Figure, error) {
-	var took time.Duration
-	shown, err := n.r.beside(ctx, rec, "snapshots", func(quit chan struct{}) error {
-		began := time.Now()
-		defer func() { took = time.Since(began) }()
+func (n *snapshotScenario) measure(ctx context.Context, rec *recorder) ([]Metric, error) {
+	var elapsed time.Duration
+	metrics, err := n.r.measureInterference(ctx, rec, "snapshots", func(quit chan struct{}) error {
+		start := time.Now()
+		defer func() { elapsed = time.Since(start) }()
 		for {
-			if err := n.take(ctx); err != nil {
+			if err := n.readSnapshot(ctx); err != nil {
 				return err
 			}
 			select {
@@ -106,13 +106,13 @@ func (n *snapshots) measure(ctx context.Context, rec *recorder) ([]Figure, error
 			}
 		}
 	})
-	return append(shown,
-		Figure{"snapshots", float64(n.whole), ""},
-		Figure{"of them", float64(n.bytes) / 1e6 / max(took.Seconds(), 1e-6), "MB a second"}), err
+	return append(metrics,
+		Metric{"snapshots", float64(n.completed), ""},
+		Metric{"of them", float64(n.bytes) / 1e6 / max(elapsed.Seconds(), 1e-6), "MB a second"}), err
 }
 
 // readSnapshot reads one whole snapshot and verifies the SHA-256 checksum at its end.
-func (n *snapshots) take(ctx context.Context) error {
+func (n *snapshotScenario) readSnapshot(ctx context.Context) error {
 	st, err := n.r.clients[0].open(ctx, pb.Maintenance_Snapshot_FullMethodName)
 	if err != nil {
 		return err
@@ -132,76 +132,76 @@ func (n *snapshots) take(ctx context.Context) error {
 		}
 		n.bytes += int64(len(part.Blob))
 		last = append(last, part.Blob...)
-		whole := max(0, len(last)-sha256.Size)
-		sum.Write(last[:whole])
-		last = append(last[:0], last[whole:]...)
+		hashable := max(0, len(last)-sha256.Size)
+		sum.Write(last[:hashable])
+		last = append(last[:0], last[hashable:]...)
 	}
-	n.whole++
-	return sameBytes("the snapshot checksum", last, sum.Sum(nil))
+	n.completed++
+	return verifyBytes("the snapshot checksum", last, sum.Sum(nil))
 }
 
 // watchLagScenario measures how a watcher that is far behind affects writes.
-type lag struct {
+type watchLagScenario struct {
 	r *run
 	// fromRev is the watcher's start revision, and toRev is the last revision written before the measurement.
-	from, to int64
-	rounds   int
-	events   int64
+	fromRev, toRev int64
+	rounds         int
+	events         int64
 }
 
-func (g *lag) kinds() ([]string, int) { return besideKinds, len(besideKinds) }
+func (g *watchLagScenario) kinds() ([]string, int) { return interferenceKinds, len(interferenceKinds) }
 
-func (g *lag) close() {}
+func (g *watchLagScenario) close() {}
 
-func (g *lag) prepare(ctx context.Context, _ *recorder) error {
-	c := g.r.c
-	if c.Behind < 1 {
-		return refused("behind", c.Behind, "at least 1")
+func (g *watchLagScenario) prepare(ctx context.Context, _ *recorder) error {
+	c := g.r.config
+	if c.LagRevisions < 1 {
+		return invalidFlag("behind", c.LagRevisions, "at least 1")
 	}
 	var before, after pb.RangeResponse
 	one := &pb.RangeRequest{Key: g.r.data.prefix}
-	l := &loop{load: puts{g.r}, errors: &g.r.errors, limit: int64(c.Behind)}
+	l := &loop{workload: putWorkload{g.r}, errors: &g.r.errors, limit: int64(c.LagRevisions)}
 	err := errors.Join(g.r.clients[0].Invoke(ctx, pb.KV_Range_FullMethodName, one, &before),
-		g.r.drive(ctx, l, max(fillSlots, c.InFlight)),
+		g.r.runLoop(ctx, l, max(preloadWorkers, c.InFlight)),
 		g.r.clients[0].Invoke(ctx, pb.KV_Range_FullMethodName, one, &after))
-	g.from, g.to = before.Header.GetRevision()+1, after.Header.GetRevision()
-	if err == nil && g.to-g.from+1 != int64(c.Behind) {
-		return wrongReply("%d writes created %d revisions; is another client writing?", c.Behind, g.to-g.from+1)
+	g.fromRev, g.toRev = before.Header.GetRevision()+1, after.Header.GetRevision()
+	if err == nil && g.toRev-g.fromRev+1 != int64(c.LagRevisions) {
+		return badResponse("%d writes created %d revisions; is another client writing?", c.LagRevisions, g.toRev-g.fromRev+1)
 	}
 	return err
 }
 
-func (g *lag) measure(ctx context.Context, rec *recorder) ([]Figure, error) {
-	var took time.Duration
-	shown, err := g.r.beside(ctx, rec, "a watcher behind", func(quit chan struct{}) error {
-		began := time.Now()
-		defer func() { took = time.Since(began) }()
+func (g *watchLagScenario) measure(ctx context.Context, rec *recorder) ([]Metric, error) {
+	var elapsed time.Duration
+	metrics, err := g.r.measureInterference(ctx, rec, "a watcher behind", func(quit chan struct{}) error {
+		start := time.Now()
+		defer func() { elapsed = time.Since(start) }()
 		return g.replay(ctx, quit)
 	})
-	return append(shown,
-		Figure{"events replayed", float64(g.events) / max(took.Seconds(), 1e-6), "a second"},
-		Figure{"whole replays", float64(g.rounds), ""}), err
+	return append(metrics,
+		Metric{"events replayed", float64(g.events) / max(elapsed.Seconds(), 1e-6), "a second"},
+		Metric{"whole replays", float64(g.rounds), ""}), err
 }
 
 // replay repeatedly watches from fromRev until the watcher reaches toRev. It stops when quit is closed.
-func (g *lag) replay(ctx context.Context, quit chan struct{}) error {
+func (g *watchLagScenario) replay(ctx context.Context, quit chan struct{}) error {
 	for {
-		w := newWatches(g.r)
+		w := newWatchSet(g.r)
 		caughtUp := make(chan struct{})
-		w.seen = func(_ *watcher, e *mvccpb.Event) error {
-			if e.Kv.ModRevision == g.to {
+		w.onEvent = func(_ *watcher, e *mvccpb.Event) error {
+			if e.Kv.ModRevision == g.toRev {
 				close(caughtUp)
 			}
 			return nil
 		}
-		one := &watcher{consecutive: true, last: g.from - 1, request: &pb.WatchCreateRequest{
-			Key: g.r.data.prefix, RangeEnd: g.r.data.end(), StartRevision: g.from,
+		one := &watcher{consecutive: true, lastRev: g.fromRev - 1, request: &pb.WatchCreateRequest{
+			Key: g.r.data.prefix, RangeEnd: g.r.data.rangeEnd(), StartRevision: g.fromRev,
 		}}
-		if err := w.stream(ctx, []*watcher{one}); err != nil {
+		if err := w.openStream(ctx, []*watcher{one}); err != nil {
 			w.close()
 			return err
 		}
-		again := g.follow(w, caughtUp, quit)
+		again := g.waitForCatchUp(w, caughtUp, quit)
 		w.close()
 		g.events += w.count()
 		if !again {
@@ -212,11 +212,11 @@ func (g *lag) replay(ctx context.Context, quit chan struct{}) error {
 
 // waitForCatchUp waits until the watcher has caught up or quit is closed, and reports whether to start
 // another round. It ignores quit in the first round, so that at least one replay completes.
-func (g *lag) follow(w *watches, caughtUp, quit chan struct{}) bool {
+func (g *watchLagScenario) waitForCatchUp(w *watchSet, caughtUp, quit chan struct{}) bool {
 	if g.rounds == 0 {
 		quit = nil
 	}
-	timeout := time.NewTimer(g.r.c.Timeout)
+	timeout := time.NewTimer(g.r.config.Timeout)
 	defer timeout.Stop()
 	for before := int64(0); ; {
 		select {
@@ -229,11 +229,11 @@ func (g *lag) follow(w *watches, caughtUp, quit chan struct{}) bool {
 			return false
 		case <-timeout.C:
 			if w.count() == before {
-				w.fail(fmt.Errorf("the lagging watcher received no event within %v", g.r.c.Timeout))
+				w.fail(fmt.Errorf("the lagging watcher received no event within %v", g.r.config.Timeout))
 				return false
 			}
 			before = w.count()
-			timeout.Reset(g.r.c.Timeout)
+			timeout.Reset(g.r.config.Timeout)
 		}
 	}
 }

@@ -19,7 +19,7 @@ type client interface {
 	open(ctx context.Context, method string) (stream, error)
 	// runWorker sends the worker's requests in the background until its next method returns false, and then
 	// calls ended.
-	loop(s *slot, ended func())
+	runWorker(s *worker, ended func())
 	Close() error
 }
 
@@ -47,7 +47,7 @@ func (c *Config) dial(ctx context.Context, endpoint string, tls *tls.Config) (cl
 type leanClient struct{ *lean.Conn }
 
 // runWorker sends each request from the goroutine that read the previous response.
-func (c leanClient) loop(s *slot, ended func()) {
+func (c leanClient) runWorker(s *worker, ended func()) {
 	call := &lean.Call{}
 	next := func() {
 		if !s.next() {
@@ -56,15 +56,15 @@ func (c leanClient) loop(s *slot, ended func()) {
 		}
 		call.Method, call.Request, call.Reply = s.method, s.request, s.reply
 		if err := c.Start(call); err != nil {
-			s.lost(err)
+			s.abort(err)
 			ended()
 		}
 	}
 	call.Done = func(err error) {
 		s.done(err)
-		s.inTurn(next)
+		s.whenScheduled(next)
 	}
-	s.inTurn(next)
+	s.whenScheduled(next)
 }
 
 func (c leanClient) open(ctx context.Context, method string) (stream, error) {
@@ -103,16 +103,16 @@ func dialGRPC(ctx context.Context, endpoint, authority string, tls *tls.Config) 
 	return grpcClient{c, c.ActiveConnection()}, nil
 }
 
-var anySize = []grpc.CallOption{grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32), grpc.WaitForReady(true)}
+var unlimitedCallOptions = []grpc.CallOption{grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32), grpc.WaitForReady(true)}
 
 func (c grpcClient) Invoke(ctx context.Context, method string, request, reply proto.Message) error {
-	return c.conn.Invoke(ctx, method, request, reply, anySize...)
+	return c.conn.Invoke(ctx, method, request, reply, unlimitedCallOptions...)
 }
 
-func (c grpcClient) loop(s *slot, ended func()) {
+func (c grpcClient) runWorker(s *worker, ended func()) {
 	go func() {
 		defer ended()
-		for s.nextInTurn() {
+		for s.nextScheduled() {
 			s.done(c.Invoke(s.ctx, s.method, s.request, s.reply))
 		}
 	}()
@@ -120,7 +120,7 @@ func (c grpcClient) loop(s *slot, ended func()) {
 
 func (c grpcClient) open(ctx context.Context, method string) (stream, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	s, err := c.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, method, anySize...)
+	s, err := c.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, method, unlimitedCallOptions...)
 	if err != nil {
 		cancel()
 		return nil, err

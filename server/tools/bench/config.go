@@ -49,10 +49,10 @@ type Config struct {
 	Stream       bool
 	ReadPercent  int
 
-	Watchers    int
-	Streams     int
-	WatchedKeys int
-	Behind      int
+	Watchers     int
+	Streams      int
+	WatchedKeys  int
+	LagRevisions int
 
 	Leases     int
 	TTLSeconds int64
@@ -115,7 +115,7 @@ func (c *Config) watchFlags(fs *pflag.FlagSet) {
 }
 
 func (c *Config) lagFlags(fs *pflag.FlagSet) {
-	fs.IntVar(&c.Behind, "behind", 100_000, "Number of revisions that the watcher starts behind.")
+	fs.IntVar(&c.LagRevisions, "behind", 100_000, "Number of revisions that the watcher starts behind.")
 }
 
 func (c *Config) leaseFlags(fs *pflag.FlagSet) {
@@ -129,7 +129,7 @@ func (c *Config) ttlFlags(ttl int64) func(fs *pflag.FlagSet) {
 }
 
 // invalidFlag returns the error for an invalid flag value.
-func refused(flag string, value any, allowed string) error {
+func invalidFlag(flag string, value any, allowed string) error {
 	return fmt.Errorf("invalid --%s=%v: must be %s", flag, value, allowed)
 }
 
@@ -155,34 +155,34 @@ func (c *Config) Validate() error {
 		{"watchers", int64(c.Watchers), 0, 1_000_000},
 		{"streams", int64(c.Streams), 0, 10_000},
 		{"watched-keys", int64(c.WatchedKeys), 0, int64(c.KeySpace)},
-		{"behind", int64(c.Behind), 0, 1_000_000_000},
+		{"behind", int64(c.LagRevisions), 0, 1_000_000_000},
 		{"leases", int64(c.Leases), 0, 10_000_000},
 		{"ttl", c.TTLSeconds, 0, 9_000_000_000},
 	} {
 		if v.value < v.from || v.value > v.to {
-			return refused(v.flag, v.value, fmt.Sprintf("%d to %d", v.from, v.to))
+			return invalidFlag(v.flag, v.value, fmt.Sprintf("%d to %d", v.from, v.to))
 		}
 	}
 	if c.Client != ClientLean && c.Client != ClientGRPC {
-		return refused("client", c.Client, ClientLean+" or "+ClientGRPC)
+		return invalidFlag("client", c.Client, ClientLean+" or "+ClientGRPC)
 	}
 	if c.Duration <= 0 {
-		return refused("duration", c.Duration, "a positive duration")
+		return invalidFlag("duration", c.Duration, "a positive duration")
 	}
 	if c.Timeout <= 0 {
-		return refused("timeout", c.Timeout, "a positive duration")
+		return invalidFlag("timeout", c.Timeout, "a positive duration")
 	}
 	if need := len(c.Prefix) + digits(c.KeySpace); c.KeySize < need {
-		return refused("key-size", c.KeySize, fmt.Sprintf("%d to 65536 with --prefix=%s and --key-space=%d", need, c.Prefix, c.KeySpace))
+		return invalidFlag("key-size", c.KeySize, fmt.Sprintf("%d to 65536 with --prefix=%s and --key-space=%d", need, c.Prefix, c.KeySpace))
 	}
 	if c.Prefix == "" {
-		return refused("prefix", `""`, "at least one byte long")
+		return invalidFlag("prefix", `""`, "at least one byte long")
 	}
-	return c.readEndpoints()
+	return c.parseEndpoints()
 }
 
 // parseEndpoints strips the schemes from the endpoints. A single https endpoint enables TLS for all of them.
-func (c *Config) readEndpoints() error {
+func (c *Config) parseEndpoints() error {
 	var hosts []string
 	for _, e := range c.Endpoints {
 		scheme, host, found := strings.Cut(e, "://")
@@ -192,15 +192,15 @@ func (c *Config) readEndpoints() error {
 		case scheme == "https":
 			c.Secure = true
 		case scheme != "http":
-			return refused("endpoints", e, "host:port, http://host:port or https://host:port")
+			return invalidFlag("endpoints", e, "host:port, http://host:port or https://host:port")
 		}
 		if !strings.Contains(host, ":") {
-			return refused("endpoints", e, "host:port, http://host:port or https://host:port")
+			return invalidFlag("endpoints", e, "host:port, http://host:port or https://host:port")
 		}
 		hosts = append(hosts, strings.TrimSuffix(host, "/"))
 	}
 	if len(hosts) == 0 {
-		return refused("endpoints", `""`, "at least one endpoint")
+		return invalidFlag("endpoints", `""`, "at least one endpoint")
 	}
 	c.Endpoints = hosts
 	return nil

@@ -11,19 +11,19 @@ import (
 const minValueSize = 8
 
 // valueVariants is the number of distinct values.
-const offsets = 4096
+const valueVariants = 4096
 
 // dataset generates keys and values. It is immutable and safe for concurrent use.
-type data struct {
+type dataset struct {
 	prefix, zeros []byte
 	valueSize     int
 	block         []byte // random bytes; every value is a slice of this block
 }
 
-func newData(c *Config) *data {
-	d := &data{prefix: []byte(c.Prefix), valueSize: c.ValueSize}
+func newDataset(c *Config) *dataset {
+	d := &dataset{prefix: []byte(c.Prefix), valueSize: c.ValueSize}
 	d.zeros = bytes.Repeat([]byte("0"), c.KeySize-len(c.Prefix))
-	d.block = make([]byte, c.ValueSize+offsets)
+	d.block = make([]byte, c.ValueSize+valueVariants)
 	rng := rand.New(rand.NewPCG(c.Seed, 0))
 	for i := range d.block {
 		d.block[i] = byte(rng.Uint32())
@@ -34,7 +34,7 @@ func newData(c *Config) *data {
 func digits(n int) int { return len(strconv.Itoa(n)) }
 
 // key appends key i to b. A key is the prefix followed by the zero-padded index, so keys sort in index order.
-func (d *data) key(b []byte, i int) []byte {
+func (d *dataset) key(b []byte, i int) []byte {
 	b = append(append(b, d.prefix...), d.zeros...)
 	for at := len(b) - 1; i > 0; at-- {
 		b[at] = byte('0' + i%10)
@@ -44,20 +44,20 @@ func (d *data) key(b []byte, i int) []byte {
 }
 
 // keyIndex parses the index from a key.
-func (d *data) number(key []byte) (int, bool) {
+func (d *dataset) keyIndex(key []byte) (int, bool) {
 	rest, ok := bytes.CutPrefix(key, d.prefix)
 	i, err := strconv.Atoi(string(rest))
 	return i, ok && err == nil && i >= 0
 }
 
 // value returns the value of the nth write to key i. The caller must not modify it.
-func (d *data) value(i, n int) []byte {
+func (d *dataset) value(i, n int) []byte {
 	at := (uint64(i)*0x9E3779B97F4A7C15 + uint64(n)*0xBF58476D1CE4E5B9) >> 52
 	return d.block[at : at+uint64(d.valueSize)]
 }
 
 // rangeEnd returns the range end that covers all keys with the prefix.
-func (d *data) end() []byte { return prefixEnd(d.prefix) }
+func (d *dataset) rangeEnd() []byte { return prefixEnd(d.prefix) }
 
 func prefixEnd(prefix []byte) []byte {
 	end := bytes.Clone(prefix)
@@ -71,20 +71,20 @@ func prefixEnd(prefix []byte) []byte {
 }
 
 // verifyBytes returns an error if the bytes in a response differ from those that were written.
-func sameBytes(what string, got, want []byte) error {
+func verifyBytes(what string, got, want []byte) error {
 	if bytes.Equal(got, want) {
 		return nil
 	}
-	return wrongReply("%s does not match what was written", what)
+	return badResponse("%s does not match what was written", what)
 }
 
 // badResponseError reports a response that a correct server would not have sent.
-type wrongError struct{ text string }
+type badResponseError struct{ text string }
 
-func (e *wrongError) Error() string { return "incorrect response: " + e.text }
+func (e *badResponseError) Error() string { return "incorrect response: " + e.text }
 
 // badResponse creates a badResponseError. Errors are grouped by message, so errors of the same kind should
 // have identical messages.
-func wrongReply(format string, args ...any) error {
-	return &wrongError{fmt.Sprintf(format, args...)}
+func badResponse(format string, args ...any) error {
+	return &badResponseError{fmt.Sprintf(format, args...)}
 }

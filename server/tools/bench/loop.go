@@ -15,16 +15,16 @@ import (
 
 // workload generates the workers' requests and verifies the responses. Its methods may run concurrently for
 // different workers, but not for the same worker.
-type load interface {
+type workload interface {
 	// next prepares the worker's next request. It returns false if there are no more requests.
-	next(s *slot) bool
+	next(s *worker) bool
 	// check verifies the worker's response.
-	check(s *slot) error
+	check(s *worker) error
 }
 
 // worker sends one request at a time; --in-flight sets the number of workers. A worker need not have its own
 // goroutine, but only one goroutine uses it at a time.
-type slot struct {
+type worker struct {
 	ctx    context.Context
 	loop   *loop
 	client client
@@ -36,112 +36,112 @@ type slot struct {
 	request, reply proto.Message
 	kind           int // index into the recorder's kinds
 	key            int
-	number         int64 // sequence number of the operation, in start order
+	seq            int64 // sequence number of the operation, in start order
 	keyBytes       []byte
 	endBytes       []byte
 	state          any // per-worker data owned by the workload
 
-	revision int64 // highest revision seen in a response
-	began    time.Time
-	shard    *shard
+	revision  int64 // highest revision seen in a response
+	startTime time.Time
+	shard     *shard
 }
 
 // loop runs a workload on a set of workers until there are no more requests.
 type loop struct {
-	load load
+	workload workload
 	// do, if not nil, performs an operation that is not a single unary RPC, and blocks until it finishes.
-	do       func(s *slot) error
+	do       func(s *worker) error
 	recorder *recorder // nil disables recording
-	errors   *errorCount
+	errors   *errorCounter
 	limit    int64     // maximum number of operations; 0 means unlimited
 	deadline time.Time // zero means no deadline
-	turns    *turns    // nil means that workers send requests as fast as possible
+	pacer    *pacer    // nil means that workers send requests as fast as possible
 
 	issued, finished atomic.Int64
 	stopped          atomic.Bool
-	lost             atomic.Pointer[error] // the error that aborted the loop
+	abortErr         atomic.Pointer[error] // the error that aborted the loop
 }
 
 // next prepares the next request. It returns false if the loop is over.
-func (s *slot) next() bool {
+func (s *worker) next() bool {
 	l := s.loop
 	if l.stopped.Load() {
 		return false
 	}
-	if s.began.IsZero() {
-		s.began = time.Now()
+	if s.startTime.IsZero() {
+		s.startTime = time.Now()
 	}
-	if !l.deadline.IsZero() && s.began.After(l.deadline) {
+	if !l.deadline.IsZero() && s.startTime.After(l.deadline) {
 		return false
 	}
-	s.number = l.issued.Add(1) - 1
-	return (l.limit == 0 || s.number < l.limit) && l.load.next(s)
+	s.seq = l.issued.Add(1) - 1
+	return (l.limit == 0 || s.seq < l.limit) && l.workload.next(s)
 }
 
 // done verifies and records the result of the request.
-func (s *slot) done(err error) {
+func (s *worker) done(err error) {
 	if err == nil {
-		err = s.loop.load.check(s)
+		err = s.loop.workload.check(s)
 	}
 	now := time.Now()
 	if err != nil {
 		s.loop.errors.add(err)
 	} else if s.shard != nil {
-		s.shard.record(s.kind, now.Sub(s.began))
+		s.shard.record(s.kind, now.Sub(s.startTime))
 	}
-	s.began = now
+	s.startTime = now
 	s.loop.finished.Add(1)
 }
 
 // abort stops the loop because the worker's connection accepts no more requests.
-func (s *slot) lost(err error) {
-	s.loop.lost.CompareAndSwap(nil, &err)
+func (s *worker) abort(err error) {
+	s.loop.abortErr.CompareAndSwap(nil, &err)
 	s.loop.stopped.Store(true)
 }
 
 // checkHeader verifies that the revisions that a worker sees never decrease, and that each write increases
 // the revision.
-func (s *slot) header(h *pb.ResponseHeader, wrote bool) error {
+func (s *worker) checkHeader(h *pb.ResponseHeader, wrote bool) error {
 	switch before := s.revision; {
 	case h.GetRevision() <= 0:
-		return wrongReply("no revision in the header")
+		return badResponse("no revision in the header")
 	case wrote && h.Revision <= before:
-		return wrongReply("a write did not increase the revision")
+		return badResponse("a write did not increase the revision")
 	case h.Revision < before:
-		return wrongReply("the revision decreased")
+		return badResponse("the revision decreased")
 	}
 	s.revision = h.Revision
 	return nil
 }
 
 // runLoop runs the loop on n workers and waits for it to finish.
-func (r *run) drive(ctx context.Context, l *loop, n int) error {
-	var slots sync.WaitGroup
-	slots.Add(n)
+func (r *run) runLoop(ctx context.Context, l *loop, n int) error {
+	var workers sync.WaitGroup
+	workers.Add(n)
 	for i := range n {
-		s := &slot{ctx: ctx, loop: l, client: r.clients[i%len(r.clients)], id: i, rng: rand.New(rand.NewPCG(r.c.Seed, uint64(i)+1))}
+		s := &worker{ctx: ctx, loop: l, client: r.clients[i%len(r.clients)], id: i, rng: rand.New(rand.NewPCG(r.config.Seed, uint64(i)+1))}
 		if l.recorder != nil {
 			s.shard = l.recorder.shard(i)
 		}
 		if l.do == nil {
-			s.client.loop(s, slots.Done)
+			s.client.runWorker(s, workers.Done)
 			continue
 		}
 		go func() {
-			defer slots.Done()
-			for s.nextInTurn() {
+			defer workers.Done()
+			for s.nextScheduled() {
 				s.done(l.do(s))
 			}
 		}()
 	}
-	all := make(chan struct{})
-	go func() { slots.Wait(); close(all) }()
-	if l.turns != nil {
-		go l.giveTurns(all)
+	done := make(chan struct{})
+	go func() { workers.Wait(); close(done) }()
+	if l.pacer != nil {
+		go l.runPacer(done)
 	}
-	r.attend(ctx, l, all)
-	<-all
-	if err := l.lost.Load(); err != nil {
+	r.superviseLoop(ctx, l, done)
+	<-done
+	if err := l.abortErr.Load(); err != nil {
 		return *err
 	}
 	return ctx.Err()
@@ -149,13 +149,13 @@ func (r *run) drive(ctx context.Context, l *loop, n int) error {
 
 // superviseLoop stops the loop when ctx is canceled. If no response arrives within the timeout, it also
 // closes all connections.
-func (r *run) attend(ctx context.Context, l *loop, all chan struct{}) {
-	stalled := time.NewTicker(r.c.Timeout)
+func (r *run) superviseLoop(ctx context.Context, l *loop, done chan struct{}) {
+	stalled := time.NewTicker(r.config.Timeout)
 	defer stalled.Stop()
 	before, cancelled := l.finished.Load(), ctx.Done()
 	for {
 		select {
-		case <-all:
+		case <-done:
 			return
 		case <-cancelled:
 			l.stopped.Store(true)
@@ -166,8 +166,8 @@ func (r *run) attend(ctx context.Context, l *loop, all chan struct{}) {
 				before = now
 				continue
 			}
-			err := fmt.Errorf("no response within %v", r.c.Timeout)
-			l.lost.CompareAndSwap(nil, &err)
+			err := fmt.Errorf("no response within %v", r.config.Timeout)
+			l.abortErr.CompareAndSwap(nil, &err)
 			l.stopped.Store(true)
 			r.close()
 		}
@@ -175,7 +175,7 @@ func (r *run) attend(ctx context.Context, l *loop, all chan struct{}) {
 }
 
 // errorCounter counts errors by message.
-type errorCount struct {
+type errorCounter struct {
 	mu     sync.Mutex
 	byText map[string]int64
 }
@@ -183,7 +183,7 @@ type errorCount struct {
 // maxErrorTexts limits the number of distinct messages that are kept.
 const maxErrorTexts = 100
 
-func (e *errorCount) add(err error) {
+func (e *errorCounter) add(err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	text := err.Error()
@@ -197,18 +197,18 @@ func (e *errorCount) add(err error) {
 }
 
 // err summarizes the errors with the most frequent message. It returns nil if there were none.
-func (e *errorCount) err() error {
+func (e *errorCounter) err() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	var sum, most int64
+	var sum, maxCount int64
 	var text string
 	for t, n := range e.byText {
-		if sum += n; n > most || n == most && t < text {
-			most, text = n, t
+		if sum += n; n > maxCount || n == maxCount && t < text {
+			maxCount, text = n, t
 		}
 	}
 	if sum == 0 {
 		return nil
 	}
-	return fmt.Errorf("%d operations failed, %d of them with: %w", sum, most, errors.New(text))
+	return fmt.Errorf("%d operations failed, %d of them with: %w", sum, maxCount, errors.New(text))
 }

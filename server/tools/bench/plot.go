@@ -27,8 +27,8 @@ func (p *Report) Plot(out io.Writer) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="12">`+"\n", pictureWidth, pictureHeight)
 	fmt.Fprintf(&b, `<rect width="100%%" height="100%%" fill="white"/>`+"\n")
-	title := fmt.Sprintf("%s: %.0f/s, p50 %s, p99 %s", p.Scenario, p.Total.Throughput, duration(p.Total.P50), duration(p.Total.P99))
-	text(&b, plotLeft, 22, "start", title)
+	title := fmt.Sprintf("%s: %.0f/s, p50 %s, p99 %s", p.Scenario, p.Total.Throughput, formatMicros(p.Total.P50), formatMicros(p.Total.P99))
+	drawText(&b, plotLeft, 22, "start", title)
 	p.plotPercentiles(&b, plotTop)
 	p.plotSeries(&b, plotTop+plotHeight+plotGap)
 	b.WriteString("</svg>\n")
@@ -48,19 +48,19 @@ func (p *Report) plotPercentiles(b *strings.Builder, top float64) {
 	y := func(micros float64) float64 {
 		return top + plotHeight*(1-(math.Log10(max(micros, math.Pow(10, low)))-low)/(high-low))
 	}
-	const mostNines = 5
+	const maxNines = 5
 	x := func(percentile float64) float64 {
-		return plotLeft + plotWidth*min(-math.Log10(max(1-percentile/100, 1e-9)), mostNines)/mostNines
+		return plotLeft + plotWidth*min(-math.Log10(max(1-percentile/100, 1e-9)), maxNines)/maxNines
 	}
-	axes(b, top, "latency by percentile")
+	drawAxes(b, top, "latency by percentile")
 	for e := low; e <= high; e++ {
 		at := y(math.Pow(10, e))
-		gridLine(b, plotLeft, at, plotLeft+plotWidth, at)
-		text(b, plotLeft-6, at+4, "end", duration(math.Pow(10, e)))
+		drawGridLine(b, plotLeft, at, plotLeft+plotWidth, at)
+		drawText(b, plotLeft-6, at+4, "end", formatMicros(math.Pow(10, e)))
 	}
 	for _, at := range []float64{0, 50, 90, 99, 99.9, 99.99, 99.999} {
-		gridLine(b, x(at), top, x(at), top+plotHeight)
-		text(b, x(at), top+plotHeight+16, "middle", fmt.Sprintf("%g%%", at))
+		drawGridLine(b, x(at), top, x(at), top+plotHeight)
+		drawText(b, x(at), top+plotHeight+16, "middle", fmt.Sprintf("%g%%", at))
 	}
 	var points []string
 	for _, at := range p.Percentiles {
@@ -68,46 +68,46 @@ func (p *Report) plotPercentiles(b *strings.Builder, top float64) {
 			points = append(points, fmt.Sprintf("%.1f,%.1f", x(at.Percentile), y(at.Micros)))
 		}
 	}
-	line(b, points, colorMain)
+	drawLine(b, points, colorMain)
 }
 
 // plotSeries plots throughput (left axis) and p99 latency (right axis) over time.
 func (p *Report) plotSeries(b *strings.Builder, top float64) {
-	end, most, slowest := 1e-3, 1.0, 1.0
+	end, maxThroughput, maxP99 := 1e-3, 1.0, 1.0
 	for _, s := range p.Series {
-		end, most, slowest = max(end, s.At), max(most, s.Throughput), max(slowest, s.P99)
+		end, maxThroughput, maxP99 = max(end, s.At), max(maxThroughput, s.Throughput), max(maxP99, s.P99)
 	}
-	axes(b, top, "throughput and p99 latency over time")
+	drawAxes(b, top, "throughput and p99 latency over time")
 	for _, part := range []float64{0, 0.25, 0.5, 0.75, 1} {
 		at := top + plotHeight*(1-part)
-		gridLine(b, plotLeft, at, plotLeft+plotWidth, at)
-		text(b, plotLeft-6, at+4, "end", fmt.Sprintf("%.0f", part*most))
-		text(b, plotLeft+plotWidth-4, at-3, "end", duration(part*slowest))
-		text(b, plotLeft+plotWidth*part, top+plotHeight+16, "middle", fmt.Sprintf("%.3g s", part*end))
+		drawGridLine(b, plotLeft, at, plotLeft+plotWidth, at)
+		drawText(b, plotLeft-6, at+4, "end", fmt.Sprintf("%.0f", part*maxThroughput))
+		drawText(b, plotLeft+plotWidth-4, at-3, "end", formatMicros(part*maxP99))
+		drawText(b, plotLeft+plotWidth*part, top+plotHeight+16, "middle", fmt.Sprintf("%.3g s", part*end))
 	}
 	var rate, p99 []string
 	for _, s := range p.Series {
 		x := plotLeft + plotWidth*s.At/end
-		rate = append(rate, fmt.Sprintf("%.1f,%.1f", x, top+plotHeight*(1-s.Throughput/most)))
-		p99 = append(p99, fmt.Sprintf("%.1f,%.1f", x, top+plotHeight*(1-s.P99/slowest)))
+		rate = append(rate, fmt.Sprintf("%.1f,%.1f", x, top+plotHeight*(1-s.Throughput/maxThroughput)))
+		p99 = append(p99, fmt.Sprintf("%.1f,%.1f", x, top+plotHeight*(1-s.P99/maxP99)))
 	}
-	line(b, rate, colorMain)
-	line(b, p99, colorOther)
+	drawLine(b, rate, colorMain)
+	drawLine(b, p99, colorOther)
 }
 
-func axes(b *strings.Builder, top float64, title string) {
-	text(b, plotLeft, top-8, "start", title)
+func drawAxes(b *strings.Builder, top float64, title string) {
+	drawText(b, plotLeft, top-8, "start", title)
 	fmt.Fprintf(b, `<rect x="%d" y="%.0f" width="%d" height="%d" fill="none" stroke="#888"/>`+"\n", plotLeft, top, plotWidth, plotHeight)
 }
 
-func text(b *strings.Builder, x, y float64, anchor, s string) {
+func drawText(b *strings.Builder, x, y float64, anchor, s string) {
 	fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="%s">%s</text>`+"\n", x, y, anchor, html.EscapeString(s))
 }
 
-func gridLine(b *strings.Builder, x1, y1, x2, y2 float64) {
+func drawGridLine(b *strings.Builder, x1, y1, x2, y2 float64) {
 	fmt.Fprintf(b, `<line x1="%.1f" y1="%.1f" x2="%.1f" y2="%.1f" stroke="#ddd"/>`+"\n", x1, y1, x2, y2)
 }
 
-func line(b *strings.Builder, points []string, color string) {
+func drawLine(b *strings.Builder, points []string, color string) {
 	fmt.Fprintf(b, `<polyline points="%s" fill="none" stroke="%s" stroke-width="2"/>`+"\n", strings.Join(points, " "), color)
 }

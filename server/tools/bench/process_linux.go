@@ -16,7 +16,7 @@ const clockTick = time.Second / 100
 
 // readProcess reads a process's resource usage from /proc. The number of bytes written stays 0 if reading it
 // is not permitted, as for another user's process.
-func readProcess(pid int) (p process, err error) {
+func readProcess(pid int) (p processUsage, err error) {
 	dir := fmt.Sprintf("/proc/%d/", pid)
 	stat, err := os.ReadFile(dir + "stat")
 	if err != nil {
@@ -37,7 +37,7 @@ func readProcess(pid int) (p process, err error) {
 	p.cpu = time.Duration(user+system) * clockTick
 	p.rss, p.rssPeak = status["VmRSS"]<<10, status["VmHWM"]<<10
 	if io, err := readFields(dir + "io"); err == nil {
-		p.written = io["write_bytes"]
+		p.writtenBytes = io["write_bytes"]
 	}
 	return p, nil
 }

@@ -4,6 +4,6 @@ package bench
 
 import "errors"
 
-func readProcess(int) (process, error) {
-	return process{}, errors.New("--server-pid is supported only on Linux")
+func readProcess(int) (processUsage, error) {
+	return processUsage{}, errors.New("--server-pid is supported only on Linux")
 }

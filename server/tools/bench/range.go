@@ -13,13 +13,13 @@ func rangeScenarios() []Scenario {
 	return []Scenario{{
 		Name: "range", Short: "Read ranges of keys",
 		flags: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.rangeFlags} },
-		make: func(r *run) scenario {
-			load := ranges{r: r, size: r.c.RangeSize}
-			if r.c.WholePrefix {
-				load.size = r.c.KeySpace
+		create: func(r *run) scenario {
+			load := rangeWorkload{r: r, size: r.config.RangeSize}
+			if r.config.WholePrefix {
+				load.size = r.config.KeySpace
 			}
-			s := &closed{r: r, load: load, names: []string{"range"}, fill: r.c.KeySpace}
-			if r.c.Stream {
+			s := &closedLoopScenario{r: r, workload: load, names: []string{"range"}, preloadKeys: r.config.KeySpace}
+			if r.config.Stream {
 				s.do = load.stream
 			}
 			return s
@@ -27,20 +27,20 @@ func rangeScenarios() []Scenario {
 	}}
 }
 
-type ranges struct {
+type rangeWorkload struct {
 	r    *run
 	size int
 }
 
-func (g ranges) next(s *slot) bool {
-	c, d := g.r.c, g.r.data
-	q := callOf[pb.RangeRequest, pb.RangeResponse](s)
+func (g rangeWorkload) next(s *worker) bool {
+	c, d := g.r.config, g.r.data
+	q := workerMessages[pb.RangeRequest, pb.RangeResponse](s)
 	s.key = s.rng.IntN(c.KeySpace - g.size + 1)
 	s.keyBytes = d.key(s.keyBytes[:0], s.key)
 	s.endBytes = d.key(s.endBytes[:0], s.key+g.size)
 	q.request.Key, q.request.RangeEnd = s.keyBytes, s.endBytes
 	if c.WholePrefix {
-		q.request.Key, q.request.RangeEnd = d.prefix, d.end()
+		q.request.Key, q.request.RangeEnd = d.prefix, d.rangeEnd()
 	}
 	q.request.Serializable, q.request.CountOnly, q.request.KeysOnly = c.Serializable, c.CountOnly, c.KeysOnly
 	s.method, s.request, s.reply = pb.KV_Range_FullMethodName, &q.request, &q.reply
@@ -48,7 +48,7 @@ func (g ranges) next(s *slot) bool {
 }
 
 // stream performs a RangeStream RPC and merges its chunks into the worker's response.
-func (g ranges) stream(s *slot) error {
+func (g rangeWorkload) stream(s *worker) error {
 	st, err := s.client.open(s.ctx, pb.KV_RangeStream_FullMethodName)
 	if err != nil {
 		return err
@@ -57,8 +57,8 @@ func (g ranges) stream(s *slot) error {
 	if err := errors.Join(st.Send(s.request), st.CloseSend()); err != nil {
 		return err
 	}
-	whole := s.reply.(*pb.RangeResponse)
-	proto.Reset(whole)
+	merged := s.reply.(*pb.RangeResponse)
+	proto.Reset(merged)
 	for {
 		var part pb.RangeStreamResponse
 		if err := st.Receive(&part); errors.Is(err, io.EOF) {
@@ -66,27 +66,27 @@ func (g ranges) stream(s *slot) error {
 		} else if err != nil {
 			return err
 		}
-		join(whole, part.RangeResponse)
+		mergeChunk(merged, part.RangeResponse)
 	}
 }
 
 // mergeChunk appends a chunk to the merged response. Unlike proto.Merge, it does not copy keys and values.
-func join(whole, part *pb.RangeResponse) {
-	whole.Kvs = append(whole.Kvs, part.GetKvs()...)
+func mergeChunk(merged, part *pb.RangeResponse) {
+	merged.Kvs = append(merged.Kvs, part.GetKvs()...)
 	if part.GetHeader() != nil {
-		whole.Header = part.Header
+		merged.Header = part.Header
 	}
-	whole.Count += part.GetCount()
-	whole.More = whole.More || part.GetMore()
+	merged.Count += part.GetCount()
+	merged.More = merged.More || part.GetMore()
 }
 
-func (g ranges) check(s *slot) error {
+func (g rangeWorkload) check(s *worker) error {
 	reply := s.reply.(*pb.RangeResponse)
-	if err := s.header(reply.Header, false); err != nil {
+	if err := s.checkHeader(reply.Header, false); err != nil {
 		return err
 	}
 	rows := g.size
-	if g.r.c.CountOnly {
+	if g.r.config.CountOnly {
 		rows = 0
 	}
 	return g.r.checkRows(s, reply, s.key, rows, g.size)
@@ -94,25 +94,25 @@ func (g ranges) check(s *slot) error {
 
 // checkRows verifies a range response over preloaded keys. The response must contain rows keys starting at
 // index first, and its Count and More must match a range of total keys.
-func (r *run) checkRows(s *slot, reply *pb.RangeResponse, first, rows, all int) error {
+func (r *run) checkRows(s *worker, reply *pb.RangeResponse, first, rows, total int) error {
 	switch {
-	case reply.Count != int64(all):
-		return wrongReply("the count does not match the number of keys in the range")
+	case reply.Count != int64(total):
+		return badResponse("the count does not match the number of keys in the range")
 	case len(reply.Kvs) != rows:
-		return wrongReply("the response has the wrong number of keys")
-	case reply.More != (rows > 0 && rows < all):
-		return wrongReply("the response has the wrong value for More")
+		return badResponse("the response has the wrong number of keys")
+	case reply.More != (rows > 0 && rows < total):
+		return badResponse("the response has the wrong value for More")
 	}
 	for i, kv := range reply.Kvs {
 		s.endBytes = r.data.key(s.endBytes[:0], first+i)
-		if err := sameBytes("a key in the range", kv.Key, s.endBytes); err != nil {
+		if err := verifyBytes("a key in the range", kv.Key, s.endBytes); err != nil {
 			return err
 		}
 		want := r.data.value(first+i, 0)
-		if r.c.KeysOnly {
+		if r.config.KeysOnly {
 			want = nil
 		}
-		if err := sameBytes("a value in the range", kv.Value, want); err != nil {
+		if err := verifyBytes("a value in the range", kv.Value, want); err != nil {
 			return err
 		}
 	}

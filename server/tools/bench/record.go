@@ -11,13 +11,13 @@ import (
 // Range and precision of the latency histograms. The resolution is half a microsecond, or three significant
 // digits.
 const (
-	shortest = time.Microsecond
-	longest  = 100 * time.Second
-	figures  = 3
+	minLatency        = time.Microsecond
+	maxLatency        = 100 * time.Second
+	significantDigits = 3
 )
 
 func newHistogram() *hdrhistogram.Histogram {
-	return hdrhistogram.New(int64(shortest), int64(longest), figures)
+	return hdrhistogram.New(int64(minLatency), int64(maxLatency), significantDigits)
 }
 
 // recorder collects latencies by kind of operation.
@@ -26,11 +26,11 @@ type recorder struct {
 	shards []*shard
 
 	// mu guards the fields below.
-	mu            sync.Mutex
-	began, ticked time.Time
-	totals        []*hdrhistogram.Histogram
-	interval      *hdrhistogram.Histogram
-	series        []Second
+	mu                  sync.Mutex
+	startTime, lastTick time.Time
+	totals              []*hdrhistogram.Histogram
+	interval            *hdrhistogram.Histogram
+	series              []Interval
 }
 
 // shard collects the latencies of a subset of the workers since the last tick, to reduce lock contention.
@@ -52,8 +52,8 @@ func newRecorder(kinds []string) *recorder {
 func (r *recorder) start() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.began = time.Now()
-	r.ticked = r.began
+	r.startTime = time.Now()
+	r.lastTick = r.startTime
 }
 
 func histograms(n int) []*hdrhistogram.Histogram {
@@ -68,12 +68,12 @@ func (r *recorder) shard(i int) *shard { return r.shards[i%len(r.shards)] }
 
 func (s *shard) record(kind int, d time.Duration) {
 	s.mu.Lock()
-	_ = s.counts[kind].RecordValue(int64(min(max(d, 0), longest))) // cannot fail: the value is clamped to the histogram's range
+	_ = s.counts[kind].RecordValue(int64(min(max(d, 0), maxLatency))) // cannot fail: the value is clamped to the histogram's range
 	s.mu.Unlock()
 }
 
 // tick closes the current interval of the time series, which covers all kinds of operations.
-func (r *recorder) tick() Second {
+func (r *recorder) tick() Interval {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
@@ -90,25 +90,25 @@ func (r *recorder) tick() Second {
 		s.mu.Unlock()
 	}
 	n := r.interval.TotalCount()
-	last := Second{
-		At: now.Sub(r.began).Seconds(), Operations: n,
-		Throughput: float64(n) / max(now.Sub(r.ticked).Seconds(), 1e-6),
+	last := Interval{
+		At: now.Sub(r.startTime).Seconds(), Operations: n,
+		Throughput: float64(n) / max(now.Sub(r.lastTick).Seconds(), 1e-6),
 		P50:        micros(r.interval.ValueAtQuantile(50)), P99: micros(r.interval.ValueAtQuantile(99)),
 	}
-	r.ticked = now
+	r.lastTick = now
 	r.series = append(r.series, last)
 	return last
 }
 
 // percentileMicros returns a latency percentile of one kind of operation, up to the last tick.
-func (r *recorder) at(kind int, percentile float64) float64 {
+func (r *recorder) percentileMicros(kind int, percentile float64) float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return micros(r.totals[kind].ValueAtQuantile(percentile))
 }
 
 // merged returns the combined latencies of the kinds in [from, to), up to the last tick.
-func (r *recorder) all(from, to int) *hdrhistogram.Histogram {
+func (r *recorder) merged(from, to int) *hdrhistogram.Histogram {
 	sum := newHistogram()
 	for _, h := range r.totals[from:to] {
 		sum.Merge(h)

@@ -25,22 +25,22 @@ type Report struct {
 	Seed        uint64           `json:"seed"`
 	Seconds     float64          `json:"seconds"`
 	Errors      map[string]int64 `json:"errors,omitempty"`
-	Total       Kind             `json:"total"`
+	Total       OperationStats   `json:"total"`
 	// Kinds breaks Total down if it covers several kinds of operations. It also lists the kinds that Total
 	// excludes.
-	Kinds []Kind `json:"kinds,omitempty"`
+	Kinds []OperationStats `json:"kinds,omitempty"`
 	// ClientCPU is the load generator's own CPU time per operation in Total.
-	ClientCPU float64 `json:"clientCPUMicrosPerOperation"`
-	Server    *Server `json:"server,omitempty"`
+	ClientCPU float64      `json:"clientCPUMicrosPerOperation"`
+	Server    *ServerUsage `json:"server,omitempty"`
 	// Metrics holds the scenario-specific results.
-	Figures     []Figure `json:"figures,omitempty"`
-	Percentiles []Point  `json:"percentiles"`
-	Series      []Second `json:"series"`
+	Metrics     []Metric   `json:"figures,omitempty"`
+	Percentiles []Point    `json:"percentiles"`
+	Series      []Interval `json:"series"`
 }
 
 // OperationStats holds the throughput and latency of one kind of operation. Name is part of the
 // JSON output, so its values must not change.
-type Kind struct {
+type OperationStats struct {
 	Name       string  `json:"name"`
 	Operations int64   `json:"operations"`
 	Throughput float64 `json:"perSecond"`
@@ -53,7 +53,7 @@ type Kind struct {
 }
 
 // ServerUsage describes the resources that the server processes used during the measurement.
-type Server struct {
+type ServerUsage struct {
 	CPU          float64 `json:"cpuMicrosPerOperation"`
 	CPUSeconds   float64 `json:"cpuSeconds"`
 	RSSBytes     int64   `json:"rssBytes"`     // at the end of the run
@@ -65,7 +65,7 @@ type Server struct {
 
 // Metric is a named, scenario-specific result. Name and Unit are part of the JSON output, so their
 // values must not change.
-type Figure struct {
+type Metric struct {
 	Name  string  `json:"name"`
 	Value float64 `json:"value"`
 	Unit  string  `json:"unit"`
@@ -78,7 +78,7 @@ type Point struct {
 }
 
 // Interval holds the results of about one second of the run, for all kinds of operations together.
-type Second struct {
+type Interval struct {
 	At         float64 `json:"at"` // seconds since the start of the run
 	Operations int64   `json:"operations"`
 	Throughput float64 `json:"perSecond"`
@@ -89,22 +89,22 @@ type Second struct {
 // percentiles are the points of the latency plot, which are denser in the tail.
 var percentiles = []float64{0, 5, 10, 20, 30, 40, 50, 60, 70, 75, 80, 85, 90, 92.5, 95, 97, 98, 99, 99.5, 99.9, 99.95, 99.99, 99.999, 100}
 
-func (r *run) report(name string, rec *recorder, sums int, before, after usage) *Report {
-	c := r.c
+func (r *run) report(name string, rec *recorder, totalKinds int, before, after usage) *Report {
+	c := r.config
 	seconds := after.at.Sub(before.at).Seconds()
-	total := rec.all(0, sums)
+	total := rec.merged(0, totalKinds)
 	p := &Report{
 		Scenario: name, Client: c.Client, Began: before.at.UTC(), Connections: c.Connections, InFlight: c.InFlight, Rate: c.Rate,
 		KeySize: c.KeySize, ValueSize: c.ValueSize, KeySpace: c.KeySpace, Seed: c.Seed,
 		Seconds: seconds, Errors: maps.Clone(r.errors.byText), Series: rec.series,
-		Total: newKind("all", total, seconds),
+		Total: newOperationStats("all", total, seconds),
 	}
 	first := 0
-	if sums == 1 {
+	if totalKinds == 1 {
 		p.Total.Name, first = rec.kinds[0], 1
 	}
 	for i := first; i < len(rec.kinds); i++ {
-		p.Kinds = append(p.Kinds, newKind(rec.kinds[i], rec.totals[i], seconds))
+		p.Kinds = append(p.Kinds, newOperationStats(rec.kinds[i], rec.totals[i], seconds))
 	}
 	for _, at := range percentiles {
 		p.Percentiles = append(p.Percentiles, Point{at, micros(total.ValueAtQuantile(at))})
@@ -113,18 +113,18 @@ func (r *run) report(name string, rec *recorder, sums int, before, after usage) 
 	p.ClientCPU = float64((after.client - before.client).Microseconds()) / operations
 	if len(c.ServerPIDs) > 0 {
 		cpu := after.server.cpu - before.server.cpu
-		p.Server = &Server{
+		p.Server = &ServerUsage{
 			CPU: float64(cpu.Microseconds()) / operations, CPUSeconds: cpu.Seconds(),
 			RSSBytes: after.server.rss, RSSPeakBytes: after.server.rssPeak,
-			WrittenBytes: after.server.written - before.server.written,
+			WrittenBytes: after.server.writtenBytes - before.server.writtenBytes,
 		}
 	}
 	return p
 }
 
-func newKind(name string, h *hdrhistogram.Histogram, seconds float64) Kind {
+func newOperationStats(name string, h *hdrhistogram.Histogram, seconds float64) OperationStats {
 	at := func(q float64) float64 { return micros(h.ValueAtQuantile(q)) }
-	return Kind{
+	return OperationStats{
 		Name: name, Operations: h.TotalCount(), Throughput: float64(h.TotalCount()) / max(seconds, 1e-6),
 		Mean: h.Mean() / 1000, P50: at(50), P90: at(90), P99: at(99), P999: at(99.9), Max: micros(h.Max()),
 	}
@@ -134,9 +134,9 @@ func newKind(name string, h *hdrhistogram.Histogram, seconds float64) Kind {
 func (p *Report) Print(out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(w, "\toperations\tops/s\tmean\tp50\tp90\tp99\tp99.9\tmax\t")
-	for _, k := range append([]Kind{p.Total}, p.Kinds...) {
+	for _, k := range append([]OperationStats{p.Total}, p.Kinds...) {
 		fmt.Fprintf(w, "%s\t%d\t%.0f\t%s\t%s\t%s\t%s\t%s\t%s\t\n", k.Name, k.Operations, k.Throughput,
-			duration(k.Mean), duration(k.P50), duration(k.P90), duration(k.P99), duration(k.P999), duration(k.Max))
+			formatMicros(k.Mean), formatMicros(k.P50), formatMicros(k.P90), formatMicros(k.P99), formatMicros(k.P999), formatMicros(k.Max))
 	}
 	if err := w.Flush(); err != nil { // also reports earlier write errors
 		return err
@@ -149,10 +149,10 @@ func (p *Report) Print(out io.Writer) error {
 	line("client CPU", "%.1f µs per operation", p.ClientCPU)
 	if s := p.Server; s != nil {
 		line("server CPU", "%.1f µs per operation, %.2f s in total", s.CPU, s.CPUSeconds)
-		line("server memory", "%s, peak %s", bytesText(s.RSSBytes), bytesText(s.RSSPeakBytes))
-		line("server writes", "%s of dirtied file pages", bytesText(s.WrittenBytes))
+		line("server memory", "%s, peak %s", formatBytes(s.RSSBytes), formatBytes(s.RSSPeakBytes))
+		line("server writes", "%s of dirtied file pages", formatBytes(s.WrittenBytes))
 	}
-	for _, f := range p.Figures {
+	for _, f := range p.Metrics {
 		line(f.Name, "%.6g %s", f.Value, f.Unit)
 	}
 	for _, text := range slices.Sorted(maps.Keys(p.Errors)) {
@@ -162,7 +162,7 @@ func (p *Report) Print(out io.Writer) error {
 }
 
 // formatMicros formats a duration in microseconds with three significant digits.
-func duration(micros float64) string {
+func formatMicros(micros float64) string {
 	switch {
 	case micros < 999.5:
 		return fmt.Sprintf("%.3g µs", micros)
@@ -173,4 +173,4 @@ func duration(micros float64) string {
 	}
 }
 
-func bytesText(n int64) string { return fmt.Sprintf("%.1f MB", float64(n)/1e6) }
+func formatBytes(n int64) string { return fmt.Sprintf("%.1f MB", float64(n)/1e6) }

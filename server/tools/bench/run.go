@@ -15,7 +15,7 @@ import (
 type Scenario struct {
 	Name, Short string
 	flags       func(*Config) []func(*pflag.FlagSet)
-	make        func(*run) scenario
+	create      func(*run) scenario
 }
 
 // Flags adds the common flags and the scenario's own flags to fs.
@@ -32,31 +32,31 @@ func (s *Scenario) Flags(c *Config, fs *pflag.FlagSet) {
 type scenario interface {
 	// kinds returns the names of the kinds of operations. The first totalKinds of them make up the report's
 	// total.
-	kinds() (names []string, sums int)
+	kinds() (names []string, totalKinds int)
 	prepare(ctx context.Context, rec *recorder) error
 	// close stops anything that prepare and measure left running.
 	close()
 	// measure runs the workload and returns the results other than latencies. If ctx is canceled, it returns
 	// early with an error.
-	measure(ctx context.Context, rec *recorder) ([]Figure, error)
+	measure(ctx context.Context, rec *recorder) ([]Metric, error)
 }
 
 // Scenarios returns all scenarios.
 func Scenarios() []Scenario {
-	return slices.Concat(kvScenarios(), rangeScenarios(), txnScenarios(), watchScenarios(), besideScenarios(), leaseScenarios(), kubernetesScenarios())
+	return slices.Concat(kvScenarios(), rangeScenarios(), txnScenarios(), watchScenarios(), interferenceScenarios(), leaseScenarios(), kubernetesScenarios())
 }
 
 // run holds the state shared by all parts of a running benchmark.
 type run struct {
-	c       *Config
-	data    *data
-	errors  errorCount
+	config  *Config
+	data    *dataset
+	errors  errorCounter
 	clients []client // the workers' connections
 	// revisions holds the mod revision of each preloaded key. Each element is accessed by only one worker.
 	revisions []int64
 
-	mu     sync.Mutex
-	opened []client // all connections, including those of watch streams
+	mu         sync.Mutex
+	allClients []client // all connections, including those of watch streams
 }
 
 // Run runs a scenario. Once the measurement has started, it returns a report even if it also returns an
@@ -65,14 +65,14 @@ func Run(ctx context.Context, s Scenario, c Config) (report *Report, err error) 
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	r := &run{c: &c, data: newData(&c)}
+	r := &run{config: &c, data: newDataset(&c)}
 	defer r.close()
 	if r.clients, err = r.connect(ctx, c.Connections); err != nil {
 		return nil, err
 	}
-	load := s.make(r)
+	load := s.create(r)
 	defer load.close()
-	names, sums := load.kinds()
+	names, totalKinds := load.kinds()
 	rec := newRecorder(names)
 	if err := load.prepare(ctx, rec); err != nil {
 		return nil, fmt.Errorf("prepare: %w", err)
@@ -85,13 +85,13 @@ func Run(ctx context.Context, s Scenario, c Config) (report *Report, err error) 
 		return nil, err
 	}
 	rec.start()
-	stop := r.watchProgress(rec)
+	stop := r.startProgress(rec)
 	extra, err := load.measure(ctx, rec)
 	stop()
 	after, usageErr := readUsage(c.ServerPIDs)
 	err = errors.Join(err, usageErr)
-	report = r.report(s.Name, rec, sums, before, after)
-	report.Figures = append(report.Figures, extra...)
+	report = r.report(s.Name, rec, totalKinds, before, after)
+	report.Metrics = append(report.Metrics, extra...)
 	if !c.AllowErrors {
 		err = errors.Join(err, r.errors.err())
 	}
@@ -100,21 +100,21 @@ func Run(ctx context.Context, s Scenario, c Config) (report *Report, err error) 
 
 // connect opens n connections, distributed round-robin over the endpoints.
 func (r *run) connect(ctx context.Context, n int) ([]client, error) {
-	tls, err := r.c.tlsConfig()
+	tls, err := r.config.tlsConfig()
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.c.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, r.config.Timeout)
 	defer cancel()
 	var list []client
 	for i := range n {
-		c, err := r.c.dial(ctx, r.c.Endpoints[i%len(r.c.Endpoints)], tls)
+		c, err := r.config.dial(ctx, r.config.Endpoints[i%len(r.config.Endpoints)], tls)
 		if err != nil {
 			return nil, err
 		}
 		list = append(list, c)
 		r.mu.Lock()
-		r.opened = append(r.opened, c)
+		r.allClients = append(r.allClients, c)
 		r.mu.Unlock()
 	}
 	return list, nil
@@ -123,8 +123,8 @@ func (r *run) connect(ctx context.Context, n int) ([]client, error) {
 // close closes all connections. It is idempotent.
 func (r *run) close() {
 	r.mu.Lock()
-	list := r.opened
-	r.opened = nil
+	list := r.allClients
+	r.allClients = nil
 	r.mu.Unlock()
 	for _, c := range list {
 		_ = c.Close() // its RPCs have already returned any errors
@@ -133,7 +133,7 @@ func (r *run) close() {
 
 // startProgress closes an interval and prints it once per second. The returned function stops the ticker and
 // closes the last interval.
-func (r *run) watchProgress(rec *recorder) (stop func()) {
+func (r *run) startProgress(rec *recorder) (stop func()) {
 	quit := make(chan struct{})
 	var end sync.WaitGroup
 	end.Go(func() {
@@ -142,7 +142,7 @@ func (r *run) watchProgress(rec *recorder) (stop func()) {
 		for {
 			select {
 			case <-t.C:
-				r.say(rec.tick())
+				r.printProgress(rec.tick())
 			case <-quit:
 				rec.tick()
 				return
@@ -152,48 +152,48 @@ func (r *run) watchProgress(rec *recorder) (stop func()) {
 	return func() { close(quit); end.Wait() }
 }
 
-func (r *run) say(s Second) {
-	if r.c.Progress != nil {
-		fmt.Fprintf(r.c.Progress, "%5.0f s %10.0f/s   p50 %s   p99 %s\n", s.At, s.Throughput, duration(s.P50), duration(s.P99))
+func (r *run) printProgress(s Interval) {
+	if r.config.Progress != nil {
+		fmt.Fprintf(r.config.Progress, "%5.0f s %10.0f/s   p50 %s   p99 %s\n", s.At, s.Throughput, formatMicros(s.P50), formatMicros(s.P99))
 	}
 }
 
 // closedLoopScenario is a scenario in which each worker sends one request after another.
-type closed struct {
-	r     *run
-	load  load
-	names []string
-	fill  int // number of keys to write before the measurement
-	limit int64
-	own   bool // each worker has keys that no other worker writes
-	do    func(*slot) error
+type closedLoopScenario struct {
+	r             *run
+	workload      workload
+	names         []string
+	preloadKeys   int // number of keys to write before the measurement
+	limit         int64
+	exclusiveKeys bool // each worker has keys that no other worker writes
+	do            func(*worker) error
 }
 
-func (s *closed) kinds() ([]string, int) { return s.names, len(s.names) }
+func (s *closedLoopScenario) kinds() ([]string, int) { return s.names, len(s.names) }
 
-func (s *closed) prepare(ctx context.Context, _ *recorder) error {
-	if s.own && s.r.c.KeySpace < s.r.c.InFlight {
-		return refused("key-space", s.r.c.KeySpace, "at least --in-flight")
+func (s *closedLoopScenario) prepare(ctx context.Context, _ *recorder) error {
+	if s.exclusiveKeys && s.r.config.KeySpace < s.r.config.InFlight {
+		return invalidFlag("key-space", s.r.config.KeySpace, "at least --in-flight")
 	}
-	return s.r.fill(ctx, s.fill)
+	return s.r.preload(ctx, s.preloadKeys)
 }
 
-func (s *closed) close() {}
+func (s *closedLoopScenario) close() {}
 
-func (s *closed) measure(ctx context.Context, rec *recorder) ([]Figure, error) {
-	l := s.r.timed(s.load, rec)
+func (s *closedLoopScenario) measure(ctx context.Context, rec *recorder) ([]Metric, error) {
+	l := s.r.newMeasuredLoop(s.workload, rec)
 	l.do = s.do
 	if s.limit > 0 && (l.limit == 0 || l.limit > s.limit) {
 		l.limit = s.limit
 	}
-	return nil, s.r.drive(ctx, l, s.r.c.InFlight)
+	return nil, s.r.runLoop(ctx, l, s.r.config.InFlight)
 }
 
 // newMeasuredLoop returns a loop that records latencies and stops after --duration or --count.
-func (r *run) timed(load load, rec *recorder) *loop {
-	l := &loop{load: load, recorder: rec, errors: &r.errors, limit: r.c.Count, deadline: time.Now().Add(r.c.Duration)}
-	if r.c.Rate > 0 {
-		l.turns = newTurns(r.c.Rate, r.c.InFlight)
+func (r *run) newMeasuredLoop(load workload, rec *recorder) *loop {
+	l := &loop{workload: load, recorder: rec, errors: &r.errors, limit: r.config.Count, deadline: time.Now().Add(r.config.Duration)}
+	if r.config.Rate > 0 {
+		l.pacer = newPacer(r.config.Rate, r.config.InFlight)
 	}
 	return l
 }

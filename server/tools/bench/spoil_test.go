@@ -57,13 +57,13 @@ func newReply(method string) proto.Message {
 
 // startCorruptingProxy starts a proxy for the server that lets corrupt modify responses. If corrupt returns
 // an error, the client receives that error.
-func startSpoiler(t *testing.T, server string, spoil func(proto.Message) error) string {
+func startCorruptingProxy(t *testing.T, server string, corrupt func(proto.Message) error) string {
 	t.Helper()
-	return startProxy(t, server, func(_ string, request []byte) []byte { return request }, spoil)
+	return startProxy(t, server, func(_ string, request []byte) []byte { return request }, corrupt)
 }
 
 // startProxy is like startCorruptingProxy, but can also modify requests.
-func startProxy(t *testing.T, server string, ask func(method string, request []byte) []byte, spoil func(proto.Message) error) string {
+func startProxy(t *testing.T, server string, ask func(method string, request []byte) []byte, corrupt func(proto.Message) error) string {
 	t.Helper()
 	conn, err := grpc.NewClient(server, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
@@ -93,7 +93,7 @@ func startProxy(t *testing.T, server string, ask func(method string, request []b
 				return err
 			}
 			m := newReply(method)
-			err := errors.Join(proto.Unmarshal(b, m), spoil(m))
+			err := errors.Join(proto.Unmarshal(b, m), corrupt(m))
 			if err != nil {
 				return status.Error(codes.Unavailable, err.Error())
 			}
@@ -116,7 +116,7 @@ func startProxy(t *testing.T, server string, ask func(method string, request []b
 
 // corruptions lists the incorrect responses that a run must detect. change reports whether it modified the
 // response. Each run modifies one response.
-var spoiled = []struct {
+var corruptions = []struct {
 	scenario, flags string
 	change          func(proto.Message) bool
 	want            string
@@ -272,7 +272,7 @@ func dropEvent(m proto.Message) bool {
 // revision.
 const skipReplies = 100
 
-func TestWrongRepliesAreNoticed(t *testing.T) {
+func TestIncorrectResponsesAreDetected(t *testing.T) {
 	t.Parallel()
 	testWrongReplies(t, func(scenario string) bool { return scenario != "lease-expiry" })
 }
@@ -284,7 +284,7 @@ func TestSoakWrongLeaseExpiryIsNoticed(t *testing.T) {
 }
 
 func testWrongReplies(t *testing.T, selected func(scenario string) bool) {
-	for _, c := range spoiled {
+	for _, c := range corruptions {
 		if !selected(c.scenario) {
 			continue
 		}
@@ -293,7 +293,7 @@ func testWrongReplies(t *testing.T, selected func(scenario string) bool) {
 			var seen atomic.Int64
 			var planted atomic.Bool
 			var planting sync.Mutex // several streams get the same event at once
-			proxy := startSpoiler(t, startMember(t), func(m proto.Message) error {
+			proxy := startCorruptingProxy(t, startMember(t), func(m proto.Message) error {
 				planting.Lock()
 				defer planting.Unlock()
 				if seen.Add(1) > skipReplies && !planted.Load() && c.change(m) {
@@ -335,7 +335,7 @@ func TestWatchersOfALaggingMember(t *testing.T) {
 
 func TestErrorsAreCounted(t *testing.T) {
 	var seen atomic.Int64
-	proxy := startSpoiler(t, startMember(t), func(proto.Message) error {
+	proxy := startCorruptingProxy(t, startMember(t), func(proto.Message) error {
 		if seen.Add(1)%10 == 0 {
 			return errors.New("no more")
 		}

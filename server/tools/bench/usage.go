@@ -6,19 +6,19 @@ import "time"
 type usage struct {
 	at     time.Time
 	client time.Duration // CPU time of this process
-	server process       // sum over all server processes
+	server processUsage  // sum over all server processes
 }
 
 // processUsage holds the resources that a server process has used.
-type process struct {
+type processUsage struct {
 	cpu          time.Duration
 	rss, rssPeak int64 // bytes
-	written      int64 // bytes written to storage
+	writtenBytes int64 // bytes written to storage
 }
 
 func readUsage(pids []int) (u usage, err error) {
 	u.at = time.Now()
-	u.client = ownCPU()
+	u.client = selfCPUTime()
 	for _, pid := range pids {
 		p, err := readProcess(pid)
 		if err != nil {
@@ -27,7 +27,7 @@ func readUsage(pids []int) (u usage, err error) {
 		u.server.cpu += p.cpu
 		u.server.rss += p.rss
 		u.server.rssPeak += p.rssPeak
-		u.server.written += p.written
+		u.server.writtenBytes += p.writtenBytes
 	}
 	return u, nil
 }

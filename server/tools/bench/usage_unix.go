@@ -9,7 +9,7 @@ import (
 )
 
 // selfCPUTime returns the CPU time used by this process.
-func ownCPU() time.Duration {
+func selfCPUTime() time.Duration {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
 		return 0

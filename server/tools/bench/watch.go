@@ -13,10 +13,10 @@ import (
 
 // watchSet manages a set of watch streams. It verifies that every watcher receives all its events, in order
 // and exactly once.
-type watches struct {
+type watchSet struct {
 	r *run
 	// onEvent, if not nil, performs additional checks on each event.
-	seen func(w *watcher, e *mvccpb.Event) error
+	onEvent func(w *watcher, e *mvccpb.Event) error
 
 	clients []client
 	cancel  []context.CancelFunc
@@ -34,25 +34,25 @@ type watcher struct {
 	request *pb.WatchCreateRequest
 	key     int
 	shard   *shard
-	last    int64 // revision of the most recent event
+	lastRev int64 // revision of the most recent event
 	// consecutive is set if the watcher must see every revision: it covers all written keys, and each
 	// revision changes one key.
 	consecutive bool
 }
 
-func newWatches(r *run) *watches {
-	return &watches{r: r, changed: make(chan struct{}, 1), failed: make(chan struct{})}
+func newWatchSet(r *run) *watchSet {
+	return &watchSet{r: r, changed: make(chan struct{}, 1), failed: make(chan struct{})}
 }
 
 // count returns the number of events received.
-func (w *watches) count() int64 {
+func (w *watchSet) count() int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.got
 }
 
 // openStream opens a watch stream on a new connection and creates the given watchers on it.
-func (w *watches) stream(ctx context.Context, list []*watcher) error {
+func (w *watchSet) openStream(ctx context.Context, list []*watcher) error {
 	clients, err := w.r.connect(ctx, 1)
 	if err != nil {
 		return err
@@ -88,7 +88,7 @@ func (w *watches) stream(ctx context.Context, list []*watcher) error {
 				return
 			}
 			if err == nil {
-				err = w.take(&reply, list)
+				err = w.handleResponse(&reply, list)
 			}
 			if err != nil {
 				w.fail(err)
@@ -100,44 +100,44 @@ func (w *watches) stream(ctx context.Context, list []*watcher) error {
 }
 
 // handleResponse verifies and counts the events in one response.
-func (w *watches) take(reply *pb.WatchResponse, list []*watcher) error {
+func (w *watchSet) handleResponse(reply *pb.WatchResponse, list []*watcher) error {
 	if reply.Canceled {
 		return fmt.Errorf("a watcher was canceled: %s", reply.CancelReason)
 	}
 	if reply.WatchId < 0 || reply.WatchId >= int64(len(list)) {
-		return wrongReply("received events for an unknown watcher")
+		return badResponse("received events for an unknown watcher")
 	}
 	one := list[reply.WatchId]
 	for _, e := range reply.Events {
-		if e.Kv.ModRevision <= one.last {
-			return wrongReply("an event was duplicated or out of order")
+		if e.Kv.ModRevision <= one.lastRev {
+			return badResponse("an event was duplicated or out of order")
 		}
-		if one.consecutive && e.Kv.ModRevision != one.last+1 {
-			return wrongReply("an event is missing")
+		if one.consecutive && e.Kv.ModRevision != one.lastRev+1 {
+			return badResponse("an event is missing")
 		}
-		one.last = e.Kv.ModRevision
-		if w.seen == nil {
+		one.lastRev = e.Kv.ModRevision
+		if w.onEvent == nil {
 			continue
 		}
-		if err := w.seen(one, e); err != nil {
+		if err := w.onEvent(one, e); err != nil {
 			return err
 		}
 	}
 	w.mu.Lock()
 	w.got += int64(len(reply.Events))
 	w.mu.Unlock()
-	w.tell()
+	w.notify()
 	return nil
 }
 
-func (w *watches) tell() {
+func (w *watchSet) notify() {
 	select {
 	case w.changed <- struct{}{}:
 	default:
 	}
 }
 
-func (w *watches) fail(err error) {
+func (w *watchSet) fail(err error) {
 	w.mu.Lock()
 	if w.failure == nil {
 		w.failure = err
@@ -148,7 +148,7 @@ func (w *watches) fail(err error) {
 }
 
 // expect adds n to the number of expected events.
-func (w *watches) expect(n int) {
+func (w *watchSet) expect(n int) {
 	w.mu.Lock()
 	w.want += int64(n)
 	w.mu.Unlock()
@@ -156,8 +156,8 @@ func (w *watches) expect(n int) {
 
 // wait blocks until all expected events have arrived, or until none arrives within the timeout. The first
 // event may take initialDelay longer.
-func (w *watches) wait(ctx context.Context, patience time.Duration) error {
-	timeout := time.NewTimer(patience + w.r.c.Timeout)
+func (w *watchSet) wait(ctx context.Context, initialDelay time.Duration) error {
+	timeout := time.NewTimer(initialDelay + w.r.config.Timeout)
 	defer timeout.Stop()
 	for {
 		w.mu.Lock()
@@ -167,16 +167,16 @@ func (w *watches) wait(ctx context.Context, patience time.Duration) error {
 		case failure != nil:
 			return nil // fail has already counted the error
 		case got > want:
-			return wrongReply("received %d events, expected %d", got, want)
+			return badResponse("received %d events, expected %d", got, want)
 		case got == want:
 			return nil
 		}
 		select {
 		case <-w.changed:
-			timeout.Reset(w.r.c.Timeout)
+			timeout.Reset(w.r.config.Timeout)
 		case <-w.failed:
 		case <-timeout.C:
-			return wrongReply("%d of %d events did not arrive within %v", want-got, want, w.r.c.Timeout)
+			return badResponse("%d of %d events did not arrive within %v", want-got, want, w.r.config.Timeout)
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -184,7 +184,7 @@ func (w *watches) wait(ctx context.Context, patience time.Duration) error {
 }
 
 // close cancels all streams and waits for their reader goroutines.
-func (w *watches) close() {
+func (w *watchSet) close() {
 	for _, cancel := range w.cancel {
 		cancel()
 	}
@@ -195,17 +195,17 @@ func (w *watches) close() {
 }
 
 // timestampedValue returns a value for key i that starts with a timestamp. It reuses b.
-func (d *data) stamp(b []byte, i int, age time.Duration) []byte {
+func (d *dataset) timestampedValue(b []byte, i int, age time.Duration) []byte {
 	b = append(b[:0], d.value(i, 0)...)
 	binary.BigEndian.PutUint64(b, uint64(age))
 	return b
 }
 
 // parseTimestamp verifies a value from timestampedValue and returns its timestamp.
-func (d *data) stamped(b []byte, i int) (time.Duration, error) {
+func (d *dataset) parseTimestamp(b []byte, i int) (time.Duration, error) {
 	want := d.value(i, 0)
 	if len(b) != len(want) {
-		return 0, wrongReply("the value of an event does not match what was written")
+		return 0, badResponse("the value of an event does not match what was written")
 	}
-	return time.Duration(binary.BigEndian.Uint64(b)), sameBytes("the value of an event", b[minValueSize:], want[minValueSize:])
+	return time.Duration(binary.BigEndian.Uint64(b)), verifyBytes("the value of an event", b[minValueSize:], want[minValueSize:])
 }

@@ -83,7 +83,7 @@ func Run(o Options) (*Report, error) {
 // checker opens a data directory as a member does, but through an overlay file system. Repairs made by
 // recovery and the effects of replayed entries stay in memory or in the scratch directory.
 type checker struct {
-	c       *config.Config
+	config  *config.Config
 	storage *storage.Storage // nil until the data directory is open
 	scratch string
 	report  *Report
@@ -96,35 +96,35 @@ func newChecker(dataDir string) (*checker, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &checker{c: &c, scratch: scratch, report: &Report{DataDir: c.DataDir}}, nil
+	return &checker{config: &c, scratch: scratch, report: &Report{DataDir: c.DataDir}}, nil
 }
 
 // makeScratch creates a scratch directory in the first of dirs that is writable. A container image with only
 // the binary has no /tmp, but every container has /dev/shm. The directory receives the data of replayed
 // entries and RocksDB's small files.
 func makeScratch(dirs ...string) (scratch string, err error) {
-	var failed error
+	var errs error
 	for _, dir := range dirs {
 		if scratch, err = os.MkdirTemp(dir, "metastore-check-"); err == nil {
 			return scratch, nil
 		}
-		failed = errors.Join(failed, err)
+		errs = errors.Join(errs, err)
 	}
-	return "", fmt.Errorf("cannot create a temporary directory for the check; set TMPDIR: %w", failed)
+	return "", fmt.Errorf("cannot create a temporary directory for the check; set TMPDIR: %w", errs)
 }
 
 // close releases the checker's resources. It returns err, the result of the check, with an exit code
 // attached.
 func (k *checker) close(err error) error {
-	var closing error
+	var closeErr error
 	if k.storage != nil {
-		closing = k.storage.Close()
+		closeErr = k.storage.Close()
 	}
-	closing = errors.Join(closing, os.RemoveAll(k.scratch))
+	closeErr = errors.Join(closeErr, os.RemoveAll(k.scratch))
 	if err == nil {
-		return closing
+		return closeErr
 	}
-	return k.withPlaces(exit.WithCode(err))
+	return k.withDataDirPaths(exit.WithCode(err))
 }
 
 func (k *checker) run(o Options) (err error) {
@@ -132,7 +132,7 @@ func (k *checker) run(o Options) (err error) {
 		return err
 	}
 	k.report.Segments = k.storage.Log.Segments()
-	if k.report.Log, err = k.replay(k.storage.Home()); err != nil {
+	if k.report.Log, err = k.replay(k.storage.FirstMachine()); err != nil {
 		return err
 	}
 	if err := k.readState(o.Revision); err != nil {
@@ -141,12 +141,12 @@ func (k *checker) run(o Options) (err error) {
 	if err := k.checkGroups(); err != nil || o.Read == nil {
 		return err
 	}
-	return o.Read(k.storage.Home())
+	return o.Read(k.storage.FirstMachine())
 }
 
 // open opens the WAL and the storage engine, and verifies that they are consistent with each other.
 func (k *checker) open() (err error) {
-	c := k.c
+	c := k.config
 	if info, err := os.Stat(c.DataDir); err != nil {
 		return &exit.Error{Code: exit.Usage, Err: err}
 	} else if !info.IsDir() {
@@ -156,7 +156,7 @@ func (k *checker) open() (err error) {
 	if err != nil {
 		return err
 	}
-	k.storage = storage.New(dir, storage.Options{Config: c, Shares: sizing.New(c), Metrics: metrics.New(), Opener: k.opener, OpenState: k.openState})
+	k.storage = storage.New(dir, storage.Options{Config: c, Budgets: sizing.New(c), Metrics: metrics.New(), WrapOpener: k.opener, OpenState: k.openState})
 	if err := dir.RequireMember(); err != nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func (k *checker) open() (err error) {
 	r.Engine, r.ClusterID, r.MemberID, r.Incarnations = m.Engine, m.ClusterID, m.MemberID, m.Starts
 	switch {
 	case m.Engine != config.EngineMemory && m.Engine != config.EngineRocksDB:
-		return exit.Errorf(exit.Newer, "data directory %s was written by engine %q, which this version does not support; run a newer version", c.DataDir, m.Engine)
+		return exit.Errorf(exit.VersionTooOld, "data directory %s was written by engine %q, which this version does not support; run a newer version", c.DataDir, m.Engine)
 	case m.Restoring:
 		return exit.Errorf(exit.Corrupt, "a restore into data directory %s was interrupted; run the restore again", c.DataDir)
 	case !m.Ready:
@@ -179,7 +179,7 @@ func (k *checker) open() (err error) {
 	if torn := k.storage.Log.TornTail(); torn.File != "" {
 		r.note("%s: offset %d: the last WAL append is incomplete; it was never acknowledged, and the next start will truncate it", torn.File, torn.Offset)
 	}
-	return k.storage.MatchUp()
+	return k.storage.Recover()
 }
 
 // tryEngine opens the engine after the WAL has failed to open, so that one run reports corruption in both.
@@ -202,15 +202,15 @@ func (k *checker) openState(engines *replica.Engines, o state.Options) (*state.M
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open the state machine: %w", err), o.Engine.Close())
 	}
-	image, err := engines.OpenImage()
-	if err != nil || image == nil {
+	checkpoint, err := engines.OpenCheckpoint()
+	if err != nil || checkpoint == nil {
 		return m, err
 	}
-	defer func() { _ = image.Close() }() // opened read-only
+	defer func() { _ = checkpoint.Close() }() // opened read-only
 	dir := k.storage.Dir.EnginePath(o.Group)
-	switch err := m.CheckImage(image); {
-	case errors.Is(err, mvcc.ErrNoImage):
-	case errors.Is(err, mvcc.ErrImageDamaged):
+	switch err := m.VerifyCheckpoint(checkpoint); {
+	case errors.Is(err, mvcc.ErrCheckpointMismatch):
+	case errors.Is(err, mvcc.ErrCheckpointCorrupt):
 		k.report.note("%s: the index checkpoint is corrupt; the next start will rebuild the index from all rows: %v", dir, err)
 	case err != nil:
 		return m, fmt.Errorf("%s: %w", dir, err)
@@ -220,8 +220,8 @@ func (k *checker) openState(engines *replica.Engines, o state.Options) (*state.M
 
 // opener returns an engine.Opener that does not modify the engine's files.
 func (k *checker) opener(id state.GroupID, _ engine.Opener) engine.Opener {
-	if k.c.StorageEngine == config.EngineRocksDB {
-		return rocksdb.Inspector{Opener: rocksdb.Opener{Options: k.c.RocksDB, Logger: k.c.Logger}, Scratch: path.Join(k.scratch, datadir.EngineDir(id))}
+	if k.config.StorageEngine == config.EngineRocksDB {
+		return rocksdb.Inspector{Opener: rocksdb.Opener{Options: k.config.RocksDB, Logger: k.config.Logger}, ScratchDir: path.Join(k.scratch, datadir.EngineDir(id))}
 	}
 	return memory.Opener{FS: k.storage.Dir.FS()}
 }
@@ -240,7 +240,7 @@ type Log struct {
 // replay applies the entries that startup would apply without contacting other members: those known to be
 // committed, or the whole log if the member is the only voter.
 func (k *checker) replay(m *state.Machine) (r Log, err error) {
-	log := replica.LogOf(k.storage.Log, m.Group())
+	log := replica.GroupLog(k.storage.Log, m.Group())
 	if err := replica.CheckLog(log); err != nil {
 		return r, err
 	}
@@ -257,7 +257,7 @@ func (k *checker) replay(m *state.Machine) (r Log, err error) {
 
 // readState reads every row of the first group that a client could request.
 func (k *checker) readState(rev int64) (err error) {
-	m, r := k.storage.Home(), k.report
+	m, r := k.storage.FirstMachine(), k.report
 	r.Members = len(m.Members())
 	_, self, err := k.storage.Dir.Marker().IDs()
 	if err != nil {
@@ -275,9 +275,9 @@ func (k *checker) readState(rev int64) (err error) {
 
 // withDataDirPaths rewrites the paths in err so that they refer to the data directory. RocksDB reports the
 // paths of the links in the scratch directory.
-func (k *checker) withPlaces(err error) error {
+func (k *checker) withDataDirPaths(err error) error {
 	var coded *exit.Error
-	text := strings.ReplaceAll(err.Error(), k.scratch, k.c.DataDir)
+	text := strings.ReplaceAll(err.Error(), k.scratch, k.config.DataDir)
 	if !errors.As(err, &coded) || text == err.Error() {
 		return err
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestCheckFindsRoomForItsFiles(t *testing.T) {
+func TestScratchDirFallback(t *testing.T) {
 	missing, there := filepath.Join(t.TempDir(), "missing"), t.TempDir()
 	if got, err := makeScratch(missing, there); err != nil || filepath.Dir(got) != there {
 		t.Errorf("it takes %s, %v", got, err)

@@ -40,9 +40,9 @@ type Keyspace struct {
 
 // checkKeyspaces reads the rows of all keyspaces in m's group, except the default one. firstGroup is the
 // state machine of the first group.
-func checkKeyspaces(home, m *state.Machine) (all []Keyspace, err error) {
+func checkKeyspaces(firstGroup, m *state.Machine) (all []Keyspace, err error) {
 	for _, k := range m.Keyspaces() {
-		if i := k.Info(); i.Group != 0 || i.From != 0 || home.Deleted(i.ID) || home.FindRetired(i.ID) != nil {
+		if i := k.Info(); i.Group != 0 || i.Replaces != 0 || firstGroup.Deleted(i.ID) || firstGroup.FindSoftDeleted(i.ID) != nil {
 			continue // the rows are in another group, or are left over from a keyspace move
 		}
 		c := Keyspace{Name: k.Info().Name, ID: uint32(k.ID()), Importing: !k.Ready()}
@@ -56,7 +56,7 @@ func checkKeyspaces(home, m *state.Machine) (all []Keyspace, err error) {
 		}
 		all = append(all, c)
 	}
-	for _, k := range m.Retired() { // soft-deleted keyspaces are not reported, but they can still be undeleted
+	for _, k := range m.SoftDeleted() { // soft-deleted keyspaces are not reported, but they can still be undeleted
 		if !k.HasKeys() {
 			continue
 		}
@@ -92,30 +92,30 @@ func ReadContent(k *state.Keyspace, rev int64) (c Content, err error) {
 
 // maxBatchKeys and maxBatchBytes limit the size of a single read.
 const (
-	checkPairs = 1000
-	checkBytes = 4 << 20
+	maxBatchKeys  = 1000
+	maxBatchBytes = 4 << 20
 )
 
 // readPairs reads all key-value pairs at the latest revision and returns their number.
 func readPairs(kv *mvcc.Store) (n int64, err error) {
 	for from := []byte{0}; ; {
-		found, err := kv.Range(from, []byte{0}, mvcc.RangeOptions{Limit: checkPairs})
+		result, err := kv.Range(from, []byte{0}, mvcc.RangeOptions{Limit: maxBatchKeys})
 		if err != nil {
 			return n, err
 		}
-		read := int64(len(found.KVs))
+		read := int64(len(result.KVs))
 		n += read
-		if found.Count <= read {
+		if result.Count <= read {
 			return n, nil
 		}
-		from = append(bytes.Clone(found.KVs[read-1].Key), 0)
+		from = append(bytes.Clone(result.KVs[read-1].Key), 0)
 	}
 }
 
 // readHistory reads all revisions that have not been compacted.
 func readHistory(kv *mvcc.Store) (err error) {
 	for from := max(kv.CompactRev(), 1); from <= kv.Rev(); {
-		from, err = kv.History(from, kv.Rev(), checkBytes, mvcc.AnySize, mvcc.Wanted{Prev: mvcc.EveryKey}, func(int64, []*mvccpb.Event) error { return nil })
+		from, err = kv.History(from, kv.Rev(), maxBatchBytes, mvcc.AnySize, mvcc.HistoryFilter{Prev: mvcc.EveryKey}, func(int64, []*mvccpb.Event) error { return nil })
 		if err != nil {
 			return err
 		}

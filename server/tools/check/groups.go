@@ -18,7 +18,7 @@ type Group struct {
 // checkGroups checks all groups except the first. It continues after a corrupt group and joins the errors.
 func (k *checker) checkGroups() error {
 	var errs []error
-	for _, i := range k.storage.Home().Groups() {
+	for _, i := range k.storage.FirstMachine().Groups() {
 		if err := k.checkGroup(i); err != nil {
 			errs = append(errs, fmt.Errorf("group %d: %w", i.ID, err))
 		}
@@ -38,7 +38,7 @@ func (k *checker) checkGroup(i state.GroupInfo) error {
 		return err
 	}
 	k.report.Groups = append(k.report.Groups, r)
-	keyspaces, err := checkKeyspaces(k.storage.Home(), m)
+	keyspaces, err := checkKeyspaces(k.storage.FirstMachine(), m)
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (k *checker) checkGroup(i state.GroupInfo) error {
 	if r.AppliedIndex == 0 {
 		k.report.note("this member has no data for group %d yet; the group's leader will send it", i.ID)
 	}
-	for _, s := range k.storage.Home().Keyspaces() {
+	for _, s := range k.storage.FirstMachine().Keyspaces() {
 		if s.Info().Group == i.ID && m.FindID(s.ID()) == nil {
 			k.report.note("according to this member's data, keyspace %s has not been created in group %d yet", s.Info().Name, i.ID)
 		}

@@ -19,7 +19,7 @@ import (
 
 // minRefreshInterval is the minimum time between two polls of the cluster, regardless of the number of
 // viewers.
-const minPause = time.Second
+const minRefreshInterval = time.Second
 
 //go:embed page.html page.css page.js
 var files embed.FS
@@ -42,27 +42,27 @@ type Dashboard struct {
 
 	// sem guards the fields below. It is a channel rather than a mutex so that a canceled request can stop
 	// waiting.
-	turn     chan struct{}
-	surveyor surveyor
+	sem    chan struct{}
+	poller poller
 	// lastPoll is the most recent poll result, and cachedPage is its rendered page, which is served until
 	// freshUntil.
-	last       *survey
-	text       []byte
+	lastPoll   *pollResult
+	cachedPage []byte
 	freshUntil time.Time
-	closing    sync.Once
+	closeOnce  sync.Once
 }
 
 // New creates a dashboard. It does not contact the cluster until the first request.
 func New(o Options) *Dashboard {
-	d := &Dashboard{hosts: o.Hosts, routes: http.NewServeMux(), turn: make(chan struct{}, 1), surveyor: surveyor{
-		client: o.Client, given: o.Client.Endpoints(), scheme: "http", conns: map[string]*grpc.ClientConn{},
-		web: &http.Client{
+	d := &Dashboard{hosts: o.Hosts, routes: http.NewServeMux(), sem: make(chan struct{}, 1), poller: poller{
+		client: o.Client, seedEndpoints: o.Client.Endpoints(), scheme: "http", conns: map[string]*grpc.ClientConn{},
+		httpClient: &http.Client{
 			Transport:     &http.Transport{TLSClientConfig: o.TLS, IdleConnTimeout: time.Minute},
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
 	}}
 	if o.TLS != nil {
-		d.surveyor.scheme = "https"
+		d.poller.scheme = "https"
 	}
 	d.routes.HandleFunc("GET /{$}", d.servePage)
 	d.routes.Handle("GET /page.css", http.FileServerFS(files))
@@ -72,10 +72,10 @@ func New(o Options) *Dashboard {
 
 // Close waits for a running poll and closes the connections to the members. No page is served afterwards.
 func (d *Dashboard) Close() {
-	d.closing.Do(func() {
-		d.turn <- struct{}{}
-		d.surveyor.closeAllBut(nil)
-		d.surveyor.web.CloseIdleConnections()
+	d.closeOnce.Do(func() {
+		d.sem <- struct{}{}
+		d.poller.closeAllExcept(nil)
+		d.poller.httpClient.CloseIdleConnections()
 	})
 }
 
@@ -85,14 +85,14 @@ func (d *Dashboard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Content-Security-Policy", "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'")
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Cache-Control", "no-store")
-	if host := hostOf(r); !d.allows(host) {
+	if host := requestHost(r); !d.isAllowedHost(host) {
 		http.Error(w, "The dashboard does not accept the host name "+host+". Use localhost or an IP address, or start it with --allow-host="+host+".", http.StatusForbidden)
 		return
 	}
 	d.routes.ServeHTTP(w, r)
 }
 
-func hostOf(r *http.Request) string {
+func requestHost(r *http.Request) string {
 	if host, _, err := net.SplitHostPort(r.Host); err == nil {
 		return host
 	}
@@ -100,7 +100,7 @@ func hostOf(r *http.Request) string {
 }
 
 // isAllowedHost rejects unknown host names. Otherwise any website could read the page through DNS rebinding.
-func (d *Dashboard) allows(host string) bool {
+func (d *Dashboard) isAllowedHost(host string) bool {
 	return net.ParseIP(host) != nil || slices.ContainsFunc(append([]string{"localhost"}, d.hosts...), func(name string) bool { return strings.EqualFold(name, host) })
 }
 
@@ -116,19 +116,19 @@ func (d *Dashboard) servePage(w http.ResponseWriter, r *http.Request) {
 
 func (d *Dashboard) currentPage(ctx context.Context) ([]byte, error) {
 	select {
-	case d.turn <- struct{}{}:
-		defer func() { <-d.turn }()
+	case d.sem <- struct{}{}:
+		defer func() { <-d.sem }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 	if time.Now().Before(d.freshUntil) {
-		return d.text, nil
+		return d.cachedPage, nil
 	}
-	now := d.surveyor.take(context.WithoutCancel(ctx)) // the result is shared, so finish even if this browser disconnects
+	now := d.poller.poll(context.WithoutCancel(ctx)) // the result is shared, so finish even if this browser disconnects
 	var text bytes.Buffer
-	if err := page.Execute(&text, viewOf(now, d.last)); err != nil {
+	if err := page.Execute(&text, buildView(now, d.lastPoll)); err != nil {
 		return nil, err
 	}
-	d.last, d.text, d.freshUntil = now, text.Bytes(), time.Now().Add(minPause)
-	return d.text, nil
+	d.lastPoll, d.cachedPage, d.freshUntil = now, text.Bytes(), time.Now().Add(minRefreshInterval)
+	return d.cachedPage, nil
 }

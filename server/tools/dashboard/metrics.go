@@ -17,7 +17,7 @@ type metrics struct {
 }
 
 // readMetrics fetches a member's metrics. It returns nil if they are unavailable.
-func (s *surveyor) readMetrics(ctx context.Context, url string) *metrics {
+func (s *poller) readMetrics(ctx context.Context, url string) *metrics {
 	if !strings.Contains(url, "://") {
 		url = s.scheme + "://" + url
 	}
@@ -25,7 +25,7 @@ func (s *surveyor) readMetrics(ctx context.Context, url string) *metrics {
 	if err != nil {
 		return nil
 	}
-	response, err := s.web.Do(request)
+	response, err := s.httpClient.Do(request)
 	if err != nil {
 		return nil
 	}

@@ -22,19 +22,19 @@ import (
 )
 
 // requestTimeout limits each request to a member.
-const callTimeout = 2 * time.Second
+const requestTimeout = 2 * time.Second
 
 // pollResult is the state of the cluster as its members reported it in one poll.
-type survey struct {
+type pollResult struct {
 	at time.Time
 	// members is the member list. If no member responds, it is the last known list.
 	members []*pb.Member
 	// statuses holds the members that responded, by member ID. failures holds the errors of the others, by
 	// URL.
-	answers  map[uint64]*answer
+	statuses map[uint64]*memberStatus
 	failures map[string]error
 	// source is the member that provided the groups and keyspaces. It is nil if no member responded.
-	source    *answer
+	source    *memberStatus
 	groups    []*metastorepb.Group
 	keyspaces []*metastorepb.Keyspace
 	// problems describes the data that could not be read, and why.
@@ -42,7 +42,7 @@ type survey struct {
 }
 
 // memberStatus is one member's response to the Status RPC, with its metrics.
-type answer struct {
+type memberStatus struct {
 	*pb.StatusResponse
 	url  string
 	conn *grpc.ClientConn
@@ -55,11 +55,11 @@ type answer struct {
 var errNoLeader = errors.New("the member is running but has no leader, so authentication is unavailable")
 
 // poller polls the members. It is not safe for concurrent use.
-type surveyor struct {
+type poller struct {
 	// client authenticates if a user is configured. seedEndpoints are the endpoints that it was created with.
-	client *clientv3.Client
-	given  []string
-	web    *http.Client
+	client        *clientv3.Client
+	seedEndpoints []string
+	httpClient    *http.Client
 	// scheme is "https" if the client uses TLS, and otherwise "http".
 	scheme string
 	// conns holds the connections of the last poll, by URL.
@@ -70,43 +70,43 @@ type surveyor struct {
 }
 
 // poll queries the seed endpoints, and then the remaining members at their advertised client URLs.
-func (s *surveyor) take(ctx context.Context) *survey {
-	v := &survey{at: time.Now(), answers: map[uint64]*answer{}, failures: map[string]error{}}
-	asked := slices.Clone(s.given)
-	for _, a := range s.askAll(ctx, asked, v.failures) {
+func (s *poller) poll(ctx context.Context) *pollResult {
+	v := &pollResult{at: time.Now(), statuses: map[uint64]*memberStatus{}, failures: map[string]error{}}
+	queried := slices.Clone(s.seedEndpoints)
+	for _, a := range s.queryAll(ctx, queried, v.failures) {
 		s.clusterID = a.Header.ClusterId
-		v.answers[a.Header.MemberId] = a
+		v.statuses[a.Header.MemberId] = a
 	}
 	listed := s.listMembers(ctx, v)
 	var others []string
 	for _, m := range s.members {
-		if v.answers[m.ID] == nil {
-			others = append(others, slices.DeleteFunc(slices.Clone(m.ClientURLs), func(url string) bool { return slices.Contains(asked, url) })...)
+		if v.statuses[m.ID] == nil {
+			others = append(others, slices.DeleteFunc(slices.Clone(m.ClientURLs), func(url string) bool { return slices.Contains(queried, url) })...)
 		}
 	}
-	for _, a := range s.askAll(ctx, others, v.failures) {
+	for _, a := range s.queryAll(ctx, others, v.failures) {
 		if a.Header.ClusterId == s.clusterID { // an advertised URL such as localhost may reach a different cluster from this machine
-			v.answers[a.Header.MemberId] = a
+			v.statuses[a.Header.MemberId] = a
 		}
 	}
 	if !listed {
 		s.listMembers(ctx, v)
 	}
 	v.members = s.members
-	s.logInAnywhere(v)
+	s.updateClientEndpoints(v)
 	s.listKeyspaces(ctx, v)
-	s.closeAllBut(append(asked, others...))
+	s.closeAllExcept(append(queried, others...))
 	return v
 }
 
 // updateClientEndpoints adds every member that responded to the client's endpoints, so that the client can
 // renew its token even if the seed endpoints go down.
-func (s *surveyor) logInAnywhere(v *survey) {
+func (s *poller) updateClientEndpoints(v *pollResult) {
 	known := s.client.Endpoints()
-	urls := slices.Clone(s.given)
+	urls := slices.Clone(s.seedEndpoints)
 	for _, m := range s.members {
 		for _, url := range m.ClientURLs {
-			if a := v.answers[m.ID]; !slices.Contains(urls, url) && (a != nil && a.url == url || slices.Contains(known, url)) {
+			if a := v.statuses[m.ID]; !slices.Contains(urls, url) && (a != nil && a.url == url || slices.Contains(known, url)) {
 				urls = append(urls, url)
 			}
 		}
@@ -117,9 +117,9 @@ func (s *surveyor) logInAnywhere(v *survey) {
 }
 
 // queryAll queries all URLs concurrently and records the errors in failures.
-func (s *surveyor) askAll(ctx context.Context, urls []string, failures map[string]error) []*answer {
-	answers, errs := make([]*answer, len(urls)), make([]error, len(urls))
-	var asking sync.WaitGroup
+func (s *poller) queryAll(ctx context.Context, urls []string, failures map[string]error) []*memberStatus {
+	statuses, errs := make([]*memberStatus, len(urls)), make([]error, len(urls))
+	var wg sync.WaitGroup
 	for i, url := range urls {
 		if s.scheme == "https" && strings.HasPrefix(url, "http://") { // the user's token would be sent in plaintext
 			errs[i] = errors.New("the endpoint does not use TLS: " + url)
@@ -133,110 +133,110 @@ func (s *surveyor) askAll(ctx context.Context, urls []string, failures map[strin
 			s.conns[url] = conn
 		}
 		conn := s.conns[url]
-		asking.Go(func() { answers[i], errs[i] = s.ask(ctx, url, conn) })
+		wg.Go(func() { statuses[i], errs[i] = s.queryMember(ctx, url, conn) })
 	}
-	asking.Wait()
+	wg.Wait()
 	for i, err := range errs {
 		if err != nil {
 			failures[urls[i]] = err
-			s.hangUp(urls[i]) // the connection may be half-open
+			s.closeConn(urls[i]) // the connection may be half-open
 		}
 	}
-	return slices.DeleteFunc(answers, func(a *answer) bool { return a == nil })
+	return slices.DeleteFunc(statuses, func(a *memberStatus) bool { return a == nil })
 }
 
-func (s *surveyor) ask(ctx context.Context, url string, conn *grpc.ClientConn) (*answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+func (s *poller) queryMember(ctx context.Context, url string, conn *grpc.ClientConn) (*memberStatus, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	var m *metrics
-	var reading sync.WaitGroup
-	reading.Go(func() { m = s.readMetrics(ctx, url) })
+	var wg sync.WaitGroup
+	wg.Go(func() { m = s.readMetrics(ctx, url) })
 	r, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
-	reading.Wait()
+	wg.Wait()
 	switch {
-	case err != nil && !isRefusal(err) && m != nil && !m.hasLeader:
+	case err != nil && !isAuthError(err) && m != nil && !m.hasLeader:
 		return nil, errNoLeader
 	case err != nil:
 		return nil, err
 	case r.Header == nil:
 		return nil, errors.New("the response has no header")
 	}
-	return &answer{StatusResponse: r, url: url, conn: conn, metrics: m}, nil
+	return &memberStatus{StatusResponse: r, url: url, conn: conn, metrics: m}, nil
 }
 
 // listMembers reads the member list from the most up-to-date member, which requires no quorum. It returns
 // false if no member has responded.
-func (s *surveyor) listMembers(ctx context.Context, v *survey) (listed bool) {
-	source := best(v.answers)
+func (s *poller) listMembers(ctx context.Context, v *pollResult) (listed bool) {
+	source := mostUpToDate(v.statuses)
 	if source == nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	r, err := pb.NewClusterClient(source.conn).MemberList(ctx, &pb.MemberListRequest{})
 	if err != nil {
-		v.note("members", err)
+		v.addProblem("members", err)
 		return true
 	}
 	s.members = r.Members
 	return true
 }
 
-func (s *surveyor) listKeyspaces(ctx context.Context, v *survey) {
-	if v.source = best(v.answers); v.source == nil {
+func (s *poller) listKeyspaces(ctx context.Context, v *pollResult) {
+	if v.source = mostUpToDate(v.statuses); v.source == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	groups, err := metastorepb.NewGroupsClient(v.source.conn).List(ctx, &metastorepb.GroupListRequest{})
-	v.note("Raft groups", err)
+	v.addProblem("Raft groups", err)
 	keyspaces, err := metastorepb.NewKeyspacesClient(v.source.conn).List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true, OmitClientCa: true})
-	v.note("keyspaces", err)
+	v.addProblem("keyspaces", err)
 	v.groups, v.keyspaces = groups.GetGroups(), keyspaces.GetKeyspaces()
 }
 
 // mostUpToDate returns the member with the highest applied index, or nil if there is none.
-func best(answers map[uint64]*answer) *answer {
-	if len(answers) == 0 {
+func mostUpToDate(statuses map[uint64]*memberStatus) *memberStatus {
+	if len(statuses) == 0 {
 		return nil
 	}
-	return slices.MaxFunc(slices.Collect(maps.Values(answers)), func(a, b *answer) int {
+	return slices.MaxFunc(slices.Collect(maps.Values(statuses)), func(a, b *memberStatus) int {
 		return cmp.Or(cmp.Compare(a.RaftAppliedIndex, b.RaftAppliedIndex), cmp.Compare(a.RaftTerm, b.RaftTerm), cmp.Compare(a.Header.MemberId, b.Header.MemberId))
 	})
 }
 
 // addProblem records a failed list request. It ignores Unimplemented, because etcd and older versions have
 // neither groups nor keyspaces.
-func (v *survey) note(what string, err error) {
+func (v *pollResult) addProblem(what string, err error) {
 	if err != nil && status.Code(err) != codes.Unimplemented {
-		v.problems = append(v.problems, fmt.Sprintf("Cannot list the %s: %s", what, explain(err)))
+		v.problems = append(v.problems, fmt.Sprintf("Cannot list the %s: %s", what, describeError(err)))
 	}
 }
 
 // describeError returns the message of err, with advice if it is an authentication or permission error.
-func explain(err error) string {
+func describeError(err error) string {
 	text := status.Convert(err).Message()
-	if isRefusal(err) {
+	if isAuthError(err) {
 		return text + ". Start the dashboard as an administrator, with --user or --cert."
 	}
 	return text
 }
 
-func isRefusal(err error) bool {
+func isAuthError(err error) bool {
 	code := status.Code(err)
 	return code == codes.PermissionDenied || code == codes.Unauthenticated || strings.Contains(err.Error(), "user name is empty")
 }
 
 // closeAllExcept closes the connections to all URLs other than the given ones.
-func (s *surveyor) closeAllBut(urls []string) {
+func (s *poller) closeAllExcept(urls []string) {
 	for url := range s.conns {
 		if !slices.Contains(urls, url) {
-			s.hangUp(url)
+			s.closeConn(url)
 		}
 	}
 }
 
-func (s *surveyor) hangUp(url string) {
+func (s *poller) closeConn(url string) {
 	if conn := s.conns[url]; conn != nil {
 		_ = conn.Close() // a close error is not actionable
 		delete(s.conns, url)

@@ -19,16 +19,16 @@ const (
 	// maxRateAge is the maximum age of the previous poll for computing a rate.
 	maxRateAge = time.Minute
 	// quotaWarningPercent is the quota usage at which the page shows a warning.
-	nearlyFull = 80
+	quotaWarningPercent = 80
 )
 
 // health is the severity of the summary. Its values are CSS class names.
 type health string
 
 const (
-	good    health = "good"
-	warning health = "warning"
-	bad     health = "bad"
+	healthGood    health = "good"
+	healthWarning health = "warning"
+	healthBad     health = "bad"
 )
 
 // view is the data for the page template.
@@ -48,40 +48,40 @@ type memberRow struct {
 	// Failure explains why the member did not respond. If it is set, the following fields are empty.
 	Failure            string
 	Lag, Reads, Writes string
-	Use                use
+	Use                quotaUsage
 }
 
 type groupRow struct{ ID, Leader, Keyspaces, Size, Entries string }
 
 type keyspaceRow struct {
 	Name, Group, Keys, Revision, Writes, Leases, State string
-	Use                                                use
+	Use                                                quotaUsage
 }
 
 // quotaUsage is a size relative to its quota.
-type use struct {
+type quotaUsage struct {
 	Text string
 	// Percent is negative if there is no quota.
 	Percent int64
 }
 
-func useOf(sizeBytes, quotaBytes int64) use {
+func newQuotaUsage(sizeBytes, quotaBytes int64) quotaUsage {
 	if quotaBytes <= 0 {
-		return use{size(sizeBytes), -1}
+		return quotaUsage{formatSize(sizeBytes), -1}
 	}
-	return use{size(sizeBytes) + " of " + size(quotaBytes), int64(min(100, 100*float64(sizeBytes)/float64(quotaBytes)))}
+	return quotaUsage{formatSize(sizeBytes) + " of " + formatSize(quotaBytes), int64(min(100, 100*float64(sizeBytes)/float64(quotaBytes)))}
 }
 
-func size(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0))) }
+func formatSize(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0))) }
 
 // viewBuilder builds a view. It computes rates from the difference between two polls.
-type viewer struct{ now, before *survey }
+type viewBuilder struct{ now, before *pollResult }
 
-func viewOf(now, before *survey) view {
+func buildView(now, before *pollResult) view {
 	if before == nil || now.at.Sub(before.at) > maxRateAge {
-		before = &survey{}
+		before = &pollResult{}
 	}
-	w := viewer{now, before}
+	w := viewBuilder{now, before}
 	v := view{
 		Time: now.at.UTC().Format(time.DateTime) + " UTC", Problems: slices.Clone(now.problems),
 		Alarms: w.alarms(), Members: w.members(), Groups: w.groups(), Keyspaces: w.keyspaces(),
@@ -90,46 +90,46 @@ func viewOf(now, before *survey) view {
 		v.ClusterID = fmt.Sprintf("%x", now.source.Header.ClusterId)
 	} else {
 		for _, url := range slices.Sorted(maps.Keys(now.failures)) {
-			v.Problems = append(v.Problems, url+": "+explain(now.failures[url]))
+			v.Problems = append(v.Problems, url+": "+describeError(now.failures[url]))
 		}
 	}
 	v.Health, v.Summary = w.summary(&v)
 	return v
 }
 
-func (w viewer) summary(v *view) (health, string) {
-	silent := 0
+func (w viewBuilder) summary(v *view) (health, string) {
+	unreachable := 0
 	for _, m := range v.Members {
 		if m.Failure != "" {
-			silent++
+			unreachable++
 		}
 	}
 	failures := slices.Collect(maps.Values(w.now.failures))
 	switch {
-	case w.now.source == nil && slices.ContainsFunc(failures, isRefusal):
-		return bad, "The members denied access to the dashboard"
+	case w.now.source == nil && slices.ContainsFunc(failures, isAuthError):
+		return healthBad, "The members denied access to the dashboard"
 	case w.now.source == nil && !slices.Contains(failures, errNoLeader):
-		return bad, "No member is responding"
-	case !slices.ContainsFunc(slices.Collect(maps.Values(w.now.answers)), func(a *answer) bool { return a.Leader != 0 }):
-		return bad, "The cluster has no leader"
+		return healthBad, "No member is responding"
+	case !slices.ContainsFunc(slices.Collect(maps.Values(w.now.statuses)), func(a *memberStatus) bool { return a.Leader != 0 }):
+		return healthBad, "The cluster has no leader"
 	case len(v.Alarms) > 0:
-		return bad, "The cluster has an active alarm"
-	case silent > 0:
-		return warning, fmt.Sprintf("%d of %d members are responding", len(v.Members)-silent, len(v.Members))
+		return healthBad, "The cluster has an active alarm"
+	case unreachable > 0:
+		return healthWarning, fmt.Sprintf("%d of %d members are responding", len(v.Members)-unreachable, len(v.Members))
 	case slices.ContainsFunc(v.Members, func(m memberRow) bool { return len(m.Complaints) > 0 }):
-		return warning, "A member has no leader"
+		return healthWarning, "A member has no leader"
 	case len(v.Problems) > 0:
-		return warning, "Some data is unavailable"
-	case slices.ContainsFunc(v.Members, func(m memberRow) bool { return m.Use.Percent >= nearlyFull }),
-		slices.ContainsFunc(v.Keyspaces, func(k keyspaceRow) bool { return k.Use.Percent >= nearlyFull }):
-		return warning, "A quota is nearly reached"
+		return healthWarning, "Some data is unavailable"
+	case slices.ContainsFunc(v.Members, func(m memberRow) bool { return m.Use.Percent >= quotaWarningPercent }),
+		slices.ContainsFunc(v.Keyspaces, func(k keyspaceRow) bool { return k.Use.Percent >= quotaWarningPercent }):
+		return healthWarning, "A quota is nearly reached"
 	}
-	return good, "All members are healthy"
+	return healthGood, "All members are healthy"
 }
 
 // rate formats a counter's increase per second. A decrease means that the member restarted, so the rate is
 // unknown.
-func (w viewer) rate(now, before float64) string {
+func (w viewBuilder) rate(now, before float64) string {
 	if now < before {
 		return unknown
 	}
@@ -141,7 +141,7 @@ func (w viewer) rate(now, before float64) string {
 }
 
 // memberName returns a member's name, or its ID if it has no name.
-func (w viewer) nameOf(id uint64) string {
+func (w viewBuilder) memberName(id uint64) string {
 	for _, m := range w.now.members {
 		if m.ID == id && m.Name != "" {
 			return m.Name
@@ -151,7 +151,7 @@ func (w viewer) nameOf(id uint64) string {
 }
 
 // parseAlarm parses an entry of StatusResponse.Errors. It returns nil if the entry is not an alarm.
-func alarmOf(text string) *pb.AlarmMember {
+func parseAlarm(text string) *pb.AlarmMember {
 	a := &pb.AlarmMember{}
 	if prototext.Unmarshal([]byte(text), a) != nil {
 		return nil
@@ -160,18 +160,18 @@ func alarmOf(text string) *pb.AlarmMember {
 }
 
 // alarms describes the active alarms of the cluster and its keyspaces.
-func (w viewer) alarms() (all []string) {
+func (w viewBuilder) alarms() (all []string) {
 	if w.now.source == nil {
 		return nil
 	}
 	for _, text := range w.now.source.Errors {
-		a := alarmOf(text)
+		a := parseAlarm(text)
 		if a == nil {
 			continue
 		}
 		where := "the cluster"
 		if a.MemberID != 0 {
-			where = "member " + w.nameOf(a.MemberID)
+			where = "member " + w.memberName(a.MemberID)
 		}
 		all = append(all, describeAlarm(a.Alarm.String(), where))
 	}
@@ -191,10 +191,10 @@ func describeAlarm(alarm, where string) string {
 	return alarm + " in " + where + meaning[alarm]
 }
 
-func (w viewer) members() (rows []memberRow) {
+func (w viewBuilder) members() (rows []memberRow) {
 	for _, m := range w.now.members {
-		row := memberRow{Name: w.nameOf(m.ID), ID: fmt.Sprintf("%x", m.ID), URL: strings.Join(m.ClientURLs, " "), Role: unknown}
-		a := w.now.answers[m.ID]
+		row := memberRow{Name: w.memberName(m.ID), ID: fmt.Sprintf("%x", m.ID), URL: strings.Join(m.ClientURLs, " "), Role: unknown}
+		a := w.now.statuses[m.ID]
 		switch {
 		case m.IsLearner:
 			row.Role = "learner"
@@ -204,13 +204,13 @@ func (w viewer) members() (rows []memberRow) {
 			row.Role = "follower"
 		}
 		if a == nil {
-			row.Failure = w.failureOf(m)
+			row.Failure = w.describeFailure(m)
 		} else {
-			row.Use, row.Reads, row.Writes = useOf(a.DbSizeInUse, a.DbSizeQuota), unknown, unknown
-			row.Complaints = slices.DeleteFunc(slices.Clone(a.Errors), func(text string) bool { return alarmOf(text) != nil })
+			row.Use, row.Reads, row.Writes = newQuotaUsage(a.DbSizeInUse, a.DbSizeQuota), unknown, unknown
+			row.Complaints = slices.DeleteFunc(slices.Clone(a.Errors), func(text string) bool { return parseAlarm(text) != nil })
 			row.Lag = humanize.Comma(int64(w.now.source.RaftAppliedIndex - a.RaftAppliedIndex))
-			if was := w.before.answers[m.ID]; was != nil && was.metrics != nil && a.metrics != nil {
-				row.Reads, row.Writes = w.rate(a.metrics.reads, was.metrics.reads), w.rate(a.metrics.writes, was.metrics.writes)
+			if prev := w.before.statuses[m.ID]; prev != nil && prev.metrics != nil && a.metrics != nil {
+				row.Reads, row.Writes = w.rate(a.metrics.reads, prev.metrics.reads), w.rate(a.metrics.writes, prev.metrics.writes)
 			}
 		}
 		rows = append(rows, row)
@@ -219,40 +219,40 @@ func (w viewer) members() (rows []memberRow) {
 	return rows
 }
 
-func (w viewer) failureOf(m *pb.Member) string {
+func (w viewBuilder) describeFailure(m *pb.Member) string {
 	if len(m.ClientURLs) == 0 {
 		return "has not started yet"
 	}
 	for _, url := range m.ClientURLs {
 		if err := w.now.failures[url]; err != nil {
-			return "not responding: " + explain(err)
+			return "not responding: " + describeError(err)
 		}
 	}
 	return "not responding: its URL reaches a different member"
 }
 
-func (w viewer) groups() (rows []groupRow) {
+func (w viewBuilder) groups() (rows []groupRow) {
 	before := map[uint32]uint64{}
 	for _, g := range w.before.groups {
 		before[g.Id] = g.RaftAppliedIndex
 	}
 	for _, g := range w.now.groups {
-		row := groupRow{ID: fmt.Sprint(g.Id), Leader: "none", Keyspaces: humanize.Comma(g.Keyspaces), Size: size(g.SizeBytes), Entries: unknown}
+		row := groupRow{ID: fmt.Sprint(g.Id), Leader: "none", Keyspaces: humanize.Comma(g.Keyspaces), Size: formatSize(g.SizeBytes), Entries: unknown}
 		if g.Id == 1 { // the count excludes the default keyspace
 			row.Keyspaces = humanize.Comma(g.Keyspaces + 1)
 		}
 		if g.Leader != 0 {
-			row.Leader = w.nameOf(g.Leader)
+			row.Leader = w.memberName(g.Leader)
 		}
-		if was, ok := before[g.Id]; ok {
-			row.Entries = w.rate(float64(g.RaftAppliedIndex), float64(was))
+		if prev, ok := before[g.Id]; ok {
+			row.Entries = w.rate(float64(g.RaftAppliedIndex), float64(prev))
 		}
 		rows = append(rows, row)
 	}
 	return rows
 }
 
-func (w viewer) keyspaces() (rows []keyspaceRow) {
+func (w viewBuilder) keyspaces() (rows []keyspaceRow) {
 	if w.now.source == nil {
 		return nil
 	}
@@ -263,13 +263,13 @@ func (w viewer) keyspaces() (rows []keyspaceRow) {
 	for _, k := range w.now.keyspaces {
 		row := keyspaceRow{
 			Name: k.Name, Group: fmt.Sprint(k.Group), Keys: humanize.Comma(k.Keys), Revision: humanize.Comma(k.Revision), Writes: unknown,
-			Leases: humanize.Comma(k.Leases), State: strings.Join(k.Alarms, " "), Use: useOf(k.SizeBytes, k.QuotaBytes),
+			Leases: humanize.Comma(k.Leases), State: strings.Join(k.Alarms, " "), Use: newQuotaUsage(k.SizeBytes, k.QuotaBytes),
 		}
 		if k.Importing {
 			row.State = "being imported"
 		}
-		if was, ok := before[k.Id]; ok {
-			row.Writes = w.rate(float64(k.Revision), float64(was))
+		if prev, ok := before[k.Id]; ok {
+			row.Writes = w.rate(float64(k.Revision), float64(prev))
 		}
 		rows = append(rows, row)
 	}
@@ -279,11 +279,11 @@ func (w viewer) keyspaces() (rows []keyspaceRow) {
 
 // defaultKeyspace returns the default keyspace's row, from the Status response. It omits the key count, which
 // would require permission to read the keys.
-func (w viewer) defaultKeyspace() keyspaceRow {
+func (w viewBuilder) defaultKeyspace() keyspaceRow {
 	now := w.now.source.Header
-	row := keyspaceRow{Name: "default", Group: "1", Keys: unknown, Revision: humanize.Comma(now.Revision), Writes: unknown, Leases: unknown, Use: use{unknown, -1}}
-	if was := w.before.source; was != nil && was.Header.ClusterId == now.ClusterId {
-		row.Writes = w.rate(float64(now.Revision), float64(was.Header.Revision))
+	row := keyspaceRow{Name: "default", Group: "1", Keys: unknown, Revision: humanize.Comma(now.Revision), Writes: unknown, Leases: unknown, Use: quotaUsage{unknown, -1}}
+	if prev := w.before.source; prev != nil && prev.Header.ClusterId == now.ClusterId {
+		row.Writes = w.rate(float64(now.Revision), float64(prev.Header.Revision))
 	}
 	return row
 }

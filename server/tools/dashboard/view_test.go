@@ -11,36 +11,40 @@ import (
 
 // twoMembers returns a poll result of a healthy cluster, taken the given number of seconds after the first
 // poll.
-func twoMembers(seconds int64) *survey {
-	v := &survey{at: time.Unix(seconds, 0), answers: map[uint64]*answer{}, failures: map[string]error{}}
+func twoMembers(seconds int64) *pollResult {
+	v := &pollResult{at: time.Unix(seconds, 0), statuses: map[uint64]*memberStatus{}, failures: map[string]error{}}
 	for _, id := range []uint64{1, 2} {
 		v.members = append(v.members, &pb.Member{ID: id, ClientURLs: []string{"url"}})
-		v.answers[id] = &answer{
+		v.statuses[id] = &memberStatus{
 			StatusResponse: &pb.StatusResponse{Header: &pb.ResponseHeader{MemberId: id}, Leader: 1, DbSizeQuota: 100},
 			metrics:        &metrics{reads: 100 * float64(seconds)},
 		}
 	}
-	v.source = v.answers[1]
+	v.source = v.statuses[1]
 	return v
 }
 
 func TestSummary(t *testing.T) {
-	nobody := func(failure error) func(*survey) {
-		return func(v *survey) { v.source, v.answers, v.failures["url"] = nil, nil, failure }
+	nobody := func(failure error) func(*pollResult) {
+		return func(v *pollResult) { v.source, v.statuses, v.failures["url"] = nil, nil, failure }
 	}
-	for want, change := range map[string]func(*survey){
-		"All members are healthy":                    func(*survey) {},
-		"A member has no leader":                     func(v *survey) { v.answers[2].Leader, v.answers[2].Errors = 0, []string{rpctypes.ErrNoLeader.Error()} },
-		"A quota is nearly reached":                  func(v *survey) { v.answers[2].DbSizeInUse = 80 },
-		"1 of 2 members are responding":              func(v *survey) { delete(v.answers, 2) },
-		"The cluster has an active alarm":            func(v *survey) { v.source.Errors = []string{(&pb.AlarmMember{Alarm: pb.AlarmType_CORRUPT}).String()} },
+	for want, change := range map[string]func(*pollResult){
+		"All members are healthy": func(*pollResult) {},
+		"A member has no leader": func(v *pollResult) {
+			v.statuses[2].Leader, v.statuses[2].Errors = 0, []string{rpctypes.ErrNoLeader.Error()}
+		},
+		"A quota is nearly reached":     func(v *pollResult) { v.statuses[2].DbSizeInUse = 80 },
+		"1 of 2 members are responding": func(v *pollResult) { delete(v.statuses, 2) },
+		"The cluster has an active alarm": func(v *pollResult) {
+			v.source.Errors = []string{(&pb.AlarmMember{Alarm: pb.AlarmType_CORRUPT}).String()}
+		},
 		"The cluster has no leader":                  nobody(errNoLeader),
 		"The members denied access to the dashboard": nobody(rpctypes.ErrGRPCUserEmpty),
 		"No member is responding":                    nobody(errors.New("connection refused")),
 	} {
 		v := twoMembers(0)
 		change(v)
-		if got := viewOf(v, nil); got.Summary != want || (got.Health == good) != (want == "All members are healthy") {
+		if got := buildView(v, nil); got.Summary != want || (got.Health == healthGood) != (want == "All members are healthy") {
 			t.Errorf("got %q, which is %s; want %q", got.Summary, got.Health, want)
 		}
 	}
@@ -48,12 +52,12 @@ func TestSummary(t *testing.T) {
 
 func TestRates(t *testing.T) {
 	restarted := twoMembers(12)
-	restarted.answers[1].metrics.reads = 5
+	restarted.statuses[1].metrics.reads = 5
 	for _, c := range []struct {
-		now, before *survey
+		now, before *pollResult
 		want        string
 	}{{twoMembers(12), twoMembers(10), "100"}, {twoMembers(12), nil, unknown}, {twoMembers(500), twoMembers(10), unknown}, {restarted, twoMembers(10), unknown}} {
-		if got := viewOf(c.now, c.before).Members[0].Reads; got != c.want {
+		if got := buildView(c.now, c.before).Members[0].Reads; got != c.want {
 			t.Errorf("at %v: got %s, want %s", c.now.at.Unix(), got, c.want)
 		}
 	}

@@ -19,7 +19,7 @@ const dialTimeout = 5 * time.Second
 
 // newClient creates the client for the members. It forwards each caller's authentication token.
 func (p *GRPC) newClient(lg *zap.Logger) (*clientv3.Client, error) {
-	endpoints, _, err := p.Discovery.find(lg)
+	endpoints, _, err := p.Discovery.discover(lg)
 	if err != nil {
 		return nil, err
 	}

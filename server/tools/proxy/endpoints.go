@@ -24,26 +24,26 @@ type Discovery struct {
 }
 
 // discover returns the discovered endpoints and the SRV record of each.
-func (d Discovery) find(lg *zap.Logger) (endpoints []string, records []*net.SRV, err error) {
+func (d Discovery) discover(lg *zap.Logger) (endpoints []string, records []*net.SRV, err error) {
 	if d.Domain == "" {
 		return nil, nil, nil
 	}
-	found, err := srv.GetClient(srvService, d.Domain, d.ServiceName)
+	result, err := srv.GetClient(srvService, d.Domain, d.ServiceName)
 	if err != nil {
 		return nil, nil, fmt.Errorf("discover endpoints of %s: %w", d.Domain, err)
 	}
-	lg.Info("discovered cluster from SRV", zap.String("srv-server", d.Domain), zap.Strings("endpoints", found.Endpoints))
+	lg.Info("discovered cluster from SRV", zap.String("srv-server", d.Domain), zap.Strings("endpoints", result.Endpoints))
 	if d.Insecure {
-		return found.Endpoints, found.SRVs, nil
+		return result.Endpoints, result.SRVs, nil
 	}
-	valid, err := transport.ValidateSecureEndpoints(transport.TLSInfo{TrustedCAFile: d.TrustedCAFile, ServerName: d.Domain}, found.Endpoints)
+	valid, err := transport.ValidateSecureEndpoints(transport.TLSInfo{TrustedCAFile: d.TrustedCAFile, ServerName: d.Domain}, result.Endpoints)
 	if err != nil {
 		lg.Warn("some discovered endpoints are not valid", zap.String("srv-server", d.Domain), zap.Error(err))
 	}
-	for i, ep := range found.Endpoints {
+	for i, ep := range result.Endpoints {
 		for _, v := range valid {
 			if v == ep {
-				endpoints, records = append(endpoints, ep), append(records, found.SRVs[i])
+				endpoints, records = append(endpoints, ep), append(records, result.SRVs[i])
 				break
 			}
 		}
@@ -52,7 +52,7 @@ func (d Discovery) find(lg *zap.Logger) (endpoints []string, records []*net.SRV,
 }
 
 // endpointToSRV converts an endpoint, with or without a scheme, to an SRV record.
-func recordOf(endpoint string) (*net.SRV, error) {
+func endpointToSRV(endpoint string) (*net.SRV, error) {
 	address := endpoint
 	if u, err := url.Parse(endpoint); err == nil && u.Host != "" {
 		address = u.Host

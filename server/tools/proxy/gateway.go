@@ -22,7 +22,7 @@ type Gateway struct {
 	// RetryDelay is how long to wait before retrying a member that was unreachable.
 	RetryDelay time.Duration
 	// OnServing, if not nil, is called once the listener accepts connections.
-	Serving func()
+	OnServing func()
 }
 
 // Run forwards connections until ctx is canceled.
@@ -39,28 +39,28 @@ func (g Gateway) Run(ctx context.Context, lg *zap.Logger) error {
 		return err
 	}
 	p := &tcpproxy.TCPProxy{Logger: lg, Listener: l, Endpoints: records, MonitorInterval: g.RetryDelay}
-	ended := make(chan error, 1)
-	go func() { ended <- p.Run() }()
-	if g.Serving != nil {
-		g.Serving()
+	done := make(chan error, 1)
+	go func() { done <- p.Run() }()
+	if g.OnServing != nil {
+		g.OnServing()
 	}
 	select {
-	case err := <-ended:
+	case err := <-done:
 		return fmt.Errorf("gateway: %w", err)
 	case <-ctx.Done():
 		p.Stop() // open connections close when the process exits
-		lg.Debug("gateway stopped", zap.Error(<-ended))
+		lg.Debug("gateway stopped", zap.Error(<-done))
 		return nil
 	}
 }
 
 func (g Gateway) records(lg *zap.Logger) ([]*net.SRV, error) {
-	_, records, err := g.Discovery.find(lg)
+	_, records, err := g.Discovery.discover(lg)
 	if err != nil || len(records) > 0 {
 		return records, err
 	}
 	for _, ep := range g.Endpoints {
-		r, err := recordOf(ep)
+		r, err := endpointToSRV(ep)
 		if err != nil {
 			return nil, err
 		}

@@ -29,7 +29,7 @@ type GRPC struct {
 	ListenAddr  string
 	MetricsAddr string // a URL; empty disables the metrics listener
 	// OnServing, if not nil, is called once the listener accepts connections.
-	Serving   func()
+	OnServing func()
 	Discovery Discovery
 	// Endpoints are used if discovery finds none.
 	Endpoints        []string
@@ -77,21 +77,21 @@ func (p *GRPC) Validate() error {
 	case p.AutoTLS && p.SelfSignedCertYears == 0:
 		return errors.New("invalid --self-signed-cert-validity=0: must be at least 1 year with --auto-tls")
 	}
-	lowest, err := tlsutil.GetTLSVersion(p.ListenTLSMin)
+	minVersion, err := tlsutil.GetTLSVersion(p.ListenTLSMin)
 	if err != nil {
 		return fmt.Errorf("invalid --tls-min-version=%s: must be TLS1.2 or TLS1.3", p.ListenTLSMin)
 	}
-	highest, err := tlsutil.GetTLSVersion(p.ListenTLSMax)
+	maxVersion, err := tlsutil.GetTLSVersion(p.ListenTLSMax)
 	if err != nil {
 		return fmt.Errorf("invalid --tls-max-version=%s: must be TLS1.2 or TLS1.3", p.ListenTLSMax)
 	}
-	if highest != 0 && lowest > highest {
+	if maxVersion != 0 && minVersion > maxVersion {
 		return fmt.Errorf("--tls-min-version=%s is above --tls-max-version=%s", p.ListenTLSMin, p.ListenTLSMax)
 	}
-	if v, _ := tlsutil.GetTLSVersion(string(tlsutil.TLSVersion13)); lowest == v && len(p.ListenCipherSuites) > 0 {
+	if v, _ := tlsutil.GetTLSVersion(string(tlsutil.TLSVersion13)); minVersion == v && len(p.ListenCipherSuites) > 0 {
 		return errors.New("--listen-cipher-suites cannot be used with --tls-min-version=TLS1.3, whose cipher suites are not configurable")
 	}
-	p.ListenTLS.MinVersion, p.ListenTLS.MaxVersion = lowest, highest
+	p.ListenTLS.MinVersion, p.ListenTLS.MaxVersion = minVersion, maxVersion
 	if p.ListenTLS.CipherSuites, err = tlsutil.GetCipherSuites(p.ListenCipherSuites); err != nil {
 		return fmt.Errorf("--listen-cipher-suites: %w", err)
 	}
@@ -137,13 +137,13 @@ func (p *GRPC) serve(ctx context.Context, lg *zap.Logger, l net.Listener, listen
 	failed := make(chan error, 4)
 	m := cmux.New(l)
 	m.SetReadTimeout(firstByteTimeout) // shutdown waits for clients that have not sent anything yet
-	onGRPC := m.Match(cmux.HTTP2())
-	onHTTP := m.Match(cmux.Any())
+	grpcListener := m.Match(cmux.HTTP2())
+	httpListener := m.Match(cmux.Any())
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer m.Close()
 	run := func(serve func() error) { running.Go(func() { failed <- serve() }) }
-	run(func() error { return server.Serve(onGRPC) })
+	run(func() error { return server.Serve(grpcListener) })
 	run(m.Serve)
 	defer server.Stop()
 
@@ -158,23 +158,23 @@ func (p *GRPC) serve(ctx context.Context, lg *zap.Logger, l net.Listener, listen
 	if err != nil {
 		return err
 	}
-	h := &handlers{lg: lg, client: client, self: self, members: members}
-	web := &http.Server{Handler: h.all(p.EnablePprof), ReadHeaderTimeout: readHeaderTimeout}
-	defer func() { _ = web.Close() }() // aborts in-flight requests
-	run(func() error { return web.Serve(onHTTP) })
+	h := &handlers{lg: lg, client: client, selfClient: self, metricsClient: members}
+	httpServer := &http.Server{Handler: h.clientMux(p.EnablePprof), ReadHeaderTimeout: readHeaderTimeout}
+	defer func() { _ = httpServer.Close() }() // aborts in-flight requests
+	run(func() error { return httpServer.Serve(httpListener) })
 	if p.MetricsAddr != "" {
 		ml, err := p.listenMetrics(listenTLS)
 		if err != nil {
 			return err
 		}
 		lg.Info("gRPC proxy listening for metrics", zap.String("address", p.MetricsAddr))
-		metrics := &http.Server{Handler: h.checks(), ReadHeaderTimeout: readHeaderTimeout}
+		metrics := &http.Server{Handler: h.healthAndMetricsMux(), ReadHeaderTimeout: readHeaderTimeout}
 		defer func() { _ = metrics.Close() }() // aborts in-flight requests
 		run(func() error { return metrics.Serve(crlListener{ml, p.checkCRL, lg}) })
 	}
 	lg.Info("started gRPC proxy", zap.String("address", p.ListenAddr))
-	if p.Serving != nil {
-		p.Serving()
+	if p.OnServing != nil {
+		p.OnServing()
 	}
 	select {
 	case <-ctx.Done():
@@ -198,12 +198,12 @@ func (p *GRPC) listenTLS(lg *zap.Logger) (*transport.TLSInfo, error) {
 		if !p.AutoTLS {
 			return nil, nil
 		}
-		made, err := transport.SelfCert(lg, filepath.Join(p.DataDir, "fixtures", "proxy"), []string{"https://" + p.ListenAddr}, p.SelfSignedCertYears)
+		selfSigned, err := transport.SelfCert(lg, filepath.Join(p.DataDir, "fixtures", "proxy"), []string{"https://" + p.ListenAddr}, p.SelfSignedCertYears)
 		if err != nil {
 			return nil, fmt.Errorf("generate a self-signed certificate: %w", err)
 		}
-		made.CipherSuites, made.MinVersion, made.MaxVersion, made.CRLFile = t.CipherSuites, t.MinVersion, t.MaxVersion, t.CRLFile
-		t = made
+		selfSigned.CipherSuites, selfSigned.MinVersion, selfSigned.MaxVersion, selfSigned.CRLFile = t.CipherSuites, t.MinVersion, t.MaxVersion, t.CRLFile
+		t = selfSigned
 	}
 	lg.Info("gRPC proxy server TLS", zap.String("tls-info", t.String()))
 	var err error

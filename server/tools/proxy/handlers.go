@@ -11,22 +11,22 @@ import (
 
 // handlers serves the HTTP health and metrics endpoints of the members and of the proxy itself.
 type handlers struct {
-	lg           *zap.Logger
-	client, self *clientv3.Client
-	members      *http.Client
+	lg                 *zap.Logger
+	client, selfClient *clientv3.Client
+	metricsClient      *http.Client
 }
 
-func (h *handlers) checks() *http.ServeMux {
+func (h *handlers) healthAndMetricsMux() *http.ServeMux {
 	mux := http.NewServeMux()
-	grpcproxy.HandleMetrics(mux, h.members, h.client.Endpoints())
+	grpcproxy.HandleMetrics(mux, h.metricsClient, h.client.Endpoints())
 	grpcproxy.HandleHealth(h.lg, mux, h.client)
 	grpcproxy.HandleProxyMetrics(mux)
-	grpcproxy.HandleProxyHealth(h.lg, mux, h.self)
+	grpcproxy.HandleProxyHealth(h.lg, mux, h.selfClient)
 	return mux
 }
 
-func (h *handlers) all(profiles bool) *http.ServeMux {
-	mux := h.checks()
+func (h *handlers) clientMux(profiles bool) *http.ServeMux {
+	mux := h.healthAndMetricsMux()
 	if profiles {
 		mux.HandleFunc("/debug/pprof/", pprof.Index)
 		mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)

@@ -44,7 +44,7 @@ func startMember(t *testing.T) string {
 
 // Both proxies forward requests until their context is canceled, and then leave nothing running, regardless
 // of what their clients were doing.
-func TestRunEnds(t *testing.T) {
+func TestRunStopsOnCancel(t *testing.T) {
 	member := startMember(t)
 	for name, run := range map[string]func(ctx context.Context, listen string) error{
 		"grpc-proxy": func(ctx context.Context, listen string) error {

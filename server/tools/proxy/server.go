@@ -22,7 +22,7 @@ import (
 
 // newServer creates a gRPC server with etcd's proxy for each service, backed by the client c.
 func (p *GRPC) newServer(ctx context.Context, lg *zap.Logger, metrics *grpcprom.ServerMetrics, c *clientv3.Client) (*grpc.Server, error) {
-	if err := p.wrap(ctx, lg, c); err != nil {
+	if err := p.wrapClient(ctx, lg, c); err != nil {
 		return nil, err
 	}
 	g := grpc.NewServer(p.serverOptions(lg, metrics)...)
@@ -46,10 +46,10 @@ func (p *GRPC) newServer(ctx context.Context, lg *zap.Logger, metrics *grpcprom.
 }
 
 // orderingRetryInterval is the delay between attempts at the initial linearizable read.
-const orderingRetry = time.Second
+const orderingRetryInterval = time.Second
 
 // wrapClient adds the layers that the flags enable to the client: read ordering, key namespacing and leasing.
-func (p *GRPC) wrap(ctx context.Context, lg *zap.Logger, c *clientv3.Client) error {
+func (p *GRPC) wrapClient(ctx context.Context, lg *zap.Logger, c *clientv3.Client) error {
 	if p.SerializableOrdering {
 		c.KV = ordering.NewKV(c.KV, ordering.NewOrderViolationSwitchEndpointClosure(c))
 		lg.Info("waiting for linearized read from cluster to recover ordering")
@@ -62,7 +62,7 @@ func (p *GRPC) wrap(ctx context.Context, lg *zap.Logger, c *clientv3.Client) err
 			select {
 			case <-ctx.Done():
 				return ctx.Err()
-			case <-time.After(orderingRetry):
+			case <-time.After(orderingRetryInterval):
 			}
 		}
 	}

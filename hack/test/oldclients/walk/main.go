@@ -24,26 +24,26 @@ func main() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	w := walk{ctx: ctx, endpoint: os.Args[1]}
-	if err := w.all(); err != nil {
+	w := smokeTest{ctx: ctx, endpoint: os.Args[1]}
+	if err := w.runAll(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 }
 
-type walk struct {
+type smokeTest struct {
 	ctx      context.Context
 	endpoint string
 	c        *clientv3.Client
 }
 
-func (w *walk) dial(user, password string) (*clientv3.Client, error) {
+func (w *smokeTest) dial(user, password string) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{
 		Endpoints: []string{w.endpoint}, DialTimeout: 20 * time.Second, Username: user, Password: password,
 	})
 }
 
-func (w *walk) all() (err error) {
+func (w *smokeTest) runAll() (err error) {
 	if w.c, err = w.dial("", ""); err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func check(ok bool, format string, a ...any) error {
 	return fmt.Errorf(format, a...)
 }
 
-func (w *walk) keys() error {
+func (w *smokeTest) keys() error {
 	for _, value := range []string{"1", "2"} {
 		if _, err := w.c.Put(w.ctx, "walk/a", value); err != nil {
 			return err
@@ -100,7 +100,7 @@ func (w *walk) keys() error {
 	return check(d.Deleted == 1 && string(d.PrevKvs[0].Value) == "odd", "delete returned %v", d)
 }
 
-func (w *walk) txn() error {
+func (w *smokeTest) txn() error {
 	is := func(value string) clientv3.Cmp { return clientv3.Compare(clientv3.Value("walk/a"), "=", value) }
 	t, err := w.c.Txn(w.ctx).If(is("2")).Then(clientv3.OpPut("walk/a", "3"), clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpGet("walk/a")}, nil)).Commit()
 	if err != nil {
@@ -116,7 +116,7 @@ func (w *walk) txn() error {
 	return check(!t.Succeeded && string(t.Responses[0].GetResponseRange().Kvs[0].Value) == "3", "got %v", t)
 }
 
-func (w *walk) watch() error {
+func (w *smokeTest) watch() error {
 	p, err := w.c.Put(w.ctx, "walk/w", "1")
 	if err != nil {
 		return err
@@ -139,7 +139,7 @@ func (w *walk) watch() error {
 	return check(seen[0].IsCreate() && seen[1].Type == clientv3.EventTypeDelete && string(seen[1].PrevKv.Value) == "1", "got %v", seen)
 }
 
-func (w *walk) lease() error {
+func (w *smokeTest) lease() error {
 	l, err := w.c.Grant(w.ctx, 60)
 	if err != nil {
 		return err
@@ -173,7 +173,7 @@ func (w *walk) lease() error {
 	return check(g.Count == 0, "the key still exists after its lease was revoked: %v", g)
 }
 
-func (w *walk) lock() error {
+func (w *smokeTest) lock() error {
 	var mutexes [2]*concurrency.Mutex
 	for i := range mutexes {
 		s, err := concurrency.NewSession(w.c, concurrency.WithTTL(20))
@@ -197,7 +197,7 @@ func (w *walk) lock() error {
 	return mutexes[1].Unlock(w.ctx)
 }
 
-func (w *walk) election() error {
+func (w *smokeTest) election() error {
 	s, err := concurrency.NewSession(w.c, concurrency.WithTTL(20))
 	if err != nil {
 		return err
@@ -217,7 +217,7 @@ func (w *walk) election() error {
 	return e.Resign(w.ctx)
 }
 
-func (w *walk) compact() error {
+func (w *smokeTest) compact() error {
 	p, err := w.c.Put(w.ctx, "walk/a", "5")
 	if err != nil {
 		return err
@@ -229,7 +229,7 @@ func (w *walk) compact() error {
 	return check(err != nil && err.Error() == "etcdserver: mvcc: required revision has been compacted", "get at a compacted revision returned %v", err)
 }
 
-func (w *walk) members() error {
+func (w *smokeTest) members() error {
 	m, err := w.c.MemberList(w.ctx)
 	if err != nil {
 		return err
@@ -245,7 +245,7 @@ func (w *walk) members() error {
 }
 
 // snapshot reads a snapshot and verifies its trailing SHA-256 checksum.
-func (w *walk) snapshot() (err error) {
+func (w *smokeTest) snapshot() (err error) {
 	r, err := w.c.Snapshot(w.ctx)
 	if err != nil {
 		return err
@@ -263,7 +263,7 @@ func (w *walk) snapshot() (err error) {
 	return check(bytes.Equal(sum[:], b[size:]), "checksum mismatch in a snapshot of %d bytes", len(b))
 }
 
-func (w *walk) users() (err error) {
+func (w *smokeTest) users() (err error) {
 	const root, user = "root", "walker"
 	steps := []func() error{
 		func() error { _, err := w.c.UserAdd(w.ctx, root, root); return err },
@@ -285,11 +285,11 @@ func (w *walk) users() (err error) {
 			return err
 		}
 	}
-	return errors.Join(w.asUser(user), w.tidyUsers(root, user))
+	return errors.Join(w.checkPermissions(user), w.resetAuth(root, user))
 }
 
 // checkPermissions checks that the user can write within the permitted range, but not outside it.
-func (w *walk) asUser(user string) (err error) {
+func (w *smokeTest) checkPermissions(user string) (err error) {
 	c, err := w.dial(user, user)
 	if err != nil {
 		return err
@@ -303,7 +303,7 @@ func (w *walk) asUser(user string) (err error) {
 }
 
 // resetAuth disables authentication and deletes the users and roles, for the next client.
-func (w *walk) tidyUsers(root, user string) (err error) {
+func (w *smokeTest) resetAuth(root, user string) (err error) {
 	c, err := w.dial(root, root)
 	if err != nil {
 		return err

@@ -54,7 +54,7 @@ type Loggers struct {
 func New(o Options) (Loggers, error) {
 	level, err := zapcore.ParseLevel(o.Level)
 	if err != nil {
-		return Loggers{}, refuse("log-level", o.Level, "debug, info, warn, error, dpanic, panic or fatal")
+		return Loggers{}, invalidFlagError("log-level", o.Level, "debug, info, warn, error, dpanic, panic or fatal")
 	}
 	encoder := zapcore.NewJSONEncoder(logutil.DefaultZapLoggerConfig.EncoderConfig)
 	switch o.Format {
@@ -62,13 +62,13 @@ func New(o Options) (Loggers, error) {
 	case FormatConsole:
 		encoder = zapcore.NewConsoleEncoder(logutil.DefaultZapLoggerConfig.EncoderConfig)
 	default:
-		return Loggers{}, refuse("log-format", o.Format, "json or console")
+		return Loggers{}, invalidFlagError("log-format", o.Format, "json or console")
 	}
-	sink, err := o.open(lostLinesIn(encoder))
+	sink, err := o.open(encodedDropNotice(encoder))
 	if err != nil {
 		return Loggers{}, err
 	}
-	log.SetOutput(openOutput(os.Stderr, lostLines)) // for libraries that use the standard logger
+	log.SetOutput(openOutput(os.Stderr, plainDropNotice)) // for libraries that use the standard logger
 	core := zapcore.NewCore(encoder, sink, level)
 	l := Loggers{
 		Zap:  zap.New(core, zap.AddCaller(), zap.ErrorOutput(sink)),
@@ -83,20 +83,20 @@ func New(o Options) (Loggers, error) {
 }
 
 // plainDropNotice formats the notice about dropped lines for an output that has no log encoder.
-func lostLines(lost int) []byte {
-	return fmt.Appendf(nil, "metastore: %d log lines were dropped\n", lost)
+func plainDropNotice(dropped int) []byte {
+	return fmt.Appendf(nil, "metastore: %d log lines were dropped\n", dropped)
 }
 
 // encodedDropNotice returns a function that formats the notice about dropped lines as a log entry.
-func lostLinesIn(encoder zapcore.Encoder) func(lost int) []byte {
-	return func(lost int) []byte {
+func encodedDropNotice(encoder zapcore.Encoder) func(dropped int) []byte {
+	return func(dropped int) []byte {
 		e := zapcore.Entry{
 			Level: zapcore.WarnLevel, Time: time.Now(), Caller: zapcore.NewEntryCaller(runtime.Caller(0)),
 			Message: "log lines were dropped because the output could not be written",
 		}
-		text, err := encoder.Clone().EncodeEntry(e, []zapcore.Field{zap.Int("lines", lost)})
+		text, err := encoder.Clone().EncodeEntry(e, []zapcore.Field{zap.Int("lines", dropped)})
 		if err != nil {
-			return lostLines(lost)
+			return plainDropNotice(dropped)
 		}
 		return text.Bytes()
 	}
@@ -104,13 +104,13 @@ func lostLinesIn(encoder zapcore.Encoder) func(lost int) []byte {
 
 // open opens the configured outputs. An output that blocks does not affect the others. dropNotice formats the
 // notice about dropped lines.
-func (o Options) open(tell func(lost int) []byte) (zapcore.WriteSyncer, error) {
+func (o Options) open(dropNotice func(dropped int) []byte) (zapcore.WriteSyncer, error) {
 	names := slices.Compact(slices.Sorted(slices.Values(strings.Split(o.Outputs, ","))))
-	alone := len(names) == 1
+	isOnlyOutput := len(names) == 1
 	if slices.Contains(names, "/dev/null") {
 		return zapcore.AddSync(io.Discard), nil
 	}
-	file, err := o.rotated(names)
+	file, err := o.rotatingFile(names)
 	if err != nil {
 		return nil, err
 	}
@@ -118,17 +118,17 @@ func (o Options) open(tell func(lost int) []byte) (zapcore.WriteSyncer, error) {
 	for _, name := range names {
 		var sink io.Writer
 		switch {
-		case name == OutputStderr, name == OutputDefault && alone, name == "" && alone:
+		case name == OutputStderr, name == OutputDefault && isOnlyOutput, name == "" && isOnlyOutput:
 			sink = os.Stderr
 		case name == OutputStdout:
 			sink = os.Stdout
-		case name == OutputJournal && alone:
+		case name == OutputJournal && isOnlyOutput:
 			//nolint:staticcheck // SA1019: it stays in the 3.7 line that this builds with
 			if sink, err = logutil.NewJournalWriter(os.Stderr); err != nil {
 				return nil, fmt.Errorf("--log-outputs=%s: %w", o.Outputs, err)
 			}
 		case name == OutputDefault, name == OutputJournal, name == "":
-			return nil, refuse("log-outputs", o.Outputs, "either default or systemd/journal on its own, or a comma-separated list of stdout, stderr and files")
+			return nil, invalidFlagError("log-outputs", o.Outputs, "either default or systemd/journal on its own, or a comma-separated list of stdout, stderr and files")
 		case file != nil:
 			file.Filename = name
 			sink = file
@@ -137,7 +137,7 @@ func (o Options) open(tell func(lost int) []byte) (zapcore.WriteSyncer, error) {
 				return nil, fmt.Errorf("--log-outputs=%s: %w", o.Outputs, err)
 			}
 		}
-		sinks = append(sinks, openOutput(sink, tell))
+		sinks = append(sinks, openOutput(sink, dropNotice))
 	}
 	return zapcore.NewMultiWriteSyncer(sinks...), nil
 }
@@ -153,7 +153,7 @@ func openLogFile(name string) (io.Writer, error) {
 }
 
 // rotatingFile returns the rotating log file, with its file name still unset, or nil if rotation is disabled.
-func (o Options) rotated(names []string) (*lumberjack.Logger, error) {
+func (o Options) rotatingFile(names []string) (*lumberjack.Logger, error) {
 	if !o.Rotate {
 		return nil, nil
 	}
@@ -164,16 +164,16 @@ func (o Options) rotated(names []string) (*lumberjack.Logger, error) {
 		}
 	}
 	if files != 1 {
-		return nil, refuse("log-outputs", o.Outputs, "exactly one file when --enable-log-rotation is set")
+		return nil, invalidFlagError("log-outputs", o.Outputs, "exactly one file when --enable-log-rotation is set")
 	}
 	l := &lumberjack.Logger{}
 	if err := json.Unmarshal([]byte(o.Rotation), l); err != nil {
-		var syntax *json.SyntaxError
-		var wrong *json.UnmarshalTypeError
+		var syntaxErr *json.SyntaxError
+		var typeErr *json.UnmarshalTypeError
 		switch {
-		case errors.As(err, &syntax):
+		case errors.As(err, &syntaxErr):
 			err = fmt.Errorf("improperly formatted log rotation config: %w", err)
-		case errors.As(err, &wrong):
+		case errors.As(err, &typeErr):
 			err = fmt.Errorf("invalid log rotation config: %w", err)
 		}
 		return nil, fmt.Errorf("--log-rotation-config-json=%s is not valid: %w; expected JSON such as %s", o.Rotation, err, DefaultRotation)
@@ -190,18 +190,18 @@ func NewStderr(level string) (*slog.Logger, error) {
 // LogFatal logs the error that terminates the member, without exiting. It uses the level fatal because
 // scripts written for etcd look for that level.
 func LogFatal(l *zap.Logger, err error) {
-	l.WithOptions(zap.WithFatalHook(goesOn{}), zap.WithCaller(false)).Fatal("member terminated with an error", zap.Error(err))
+	l.WithOptions(zap.WithFatalHook(noExitHook{}), zap.WithCaller(false)).Fatal("member terminated with an error", zap.Error(err))
 }
 
 // noExitHook keeps zap from exiting after a fatal entry, so that main can choose the exit code.
-type goesOn struct{}
+type noExitHook struct{}
 
 // OnWrite implements zapcore.CheckWriteHook.
-func (goesOn) OnWrite(*zapcore.CheckedEntry, []zapcore.Field) {}
+func (noExitHook) OnWrite(*zapcore.CheckedEntry, []zapcore.Field) {}
 
-func refuse(flag string, value any, allowed string) error {
+func invalidFlagError(flag string, value any, allowed string) error {
 	return fmt.Errorf("--%s=%v is not valid: expected %s", flag, value, allowed)
 }
 
 // WriteExitMessage queues the last line of the process for standard error, even if the queue is full.
-func WriteExitMessage(text string) { openOutput(os.Stderr, lostLines).WriteLast(text) }
+func WriteExitMessage(text string) { openOutput(os.Stderr, plainDropNotice).WriteLast(text) }

@@ -13,7 +13,7 @@ import (
 )
 
 // logTo logs one line to a file and returns it.
-func logTo(t *testing.T, o Options, tell func(Loggers)) string {
+func logTo(t *testing.T, o Options, emit func(Loggers)) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "log")
 	o.Outputs = file
@@ -21,7 +21,7 @@ func logTo(t *testing.T, o Options, tell func(Loggers)) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tell(l)
+	emit(l)
 	b, err := os.ReadFile(file)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		t.Fatal(err)

@@ -12,11 +12,11 @@ import (
 const (
 	// lineWriteTimeout is how long a logging call waits for its line to be written. Normally the line is
 	// written immediately, so a crash loses no lines.
-	linePatience = 100 * time.Millisecond
+	lineWriteTimeout = 100 * time.Millisecond
 	// maxQueuedBytes limits the queue of a blocked output. Further lines are dropped.
-	maxWaitingBytes = 1 << 20
+	maxQueuedBytes = 1 << 20
 	// At process exit, Sync gives up after syncStallTimeout without progress, or after syncTimeout in total.
-	endPatience, endLimit = 3 * time.Second, 20 * time.Second
+	syncStallTimeout, syncTimeout = 3 * time.Second, 20 * time.Second
 	// retryDelay is the delay before retrying the rest of a partially written line.
 	retryDelay = 50 * time.Millisecond
 )
@@ -28,39 +28,39 @@ const (
 type output struct {
 	w io.Writer
 	// dropNotice formats the notice about dropped lines.
-	tell func(lost int) []byte
+	dropNotice func(dropped int) []byte
 
-	mu      sync.Mutex
-	waiting []line
-	bytes   int
+	mu          sync.Mutex
+	queue       []queuedLine
+	queuedBytes int
 	// dropped counts the lines dropped after the last queued line.
-	lost int
+	dropped int
 	// slow is set after a line took longer than lineWriteTimeout. Callers then stop waiting until the queue
 	// is empty.
 	slow bool
 	// writing reports that the drainQueue goroutine is running. It exits when the queue is empty.
-	writing bool
-	written int
+	writing   bool
+	processed int
 
 	// unreported counts the dropped or failed lines for which no notice has been written yet. It is owned by
 	// the drainQueue goroutine.
-	unwritten int
+	unreported int
 }
 
-type line struct {
+type queuedLine struct {
 	text []byte
 	// droppedBefore counts the lines dropped immediately before this one.
-	lost int
-	done chan struct{}
+	droppedBefore int
+	done          chan struct{}
 }
 
 // Write queues one complete line. It never fails.
 func (o *output) Write(text []byte) (int, error) {
-	l := line{text: slices.Clone(text), done: make(chan struct{})}
-	if !o.add(l, maxWaitingBytes) {
+	l := queuedLine{text: slices.Clone(text), done: make(chan struct{})}
+	if !o.enqueue(l, maxQueuedBytes) {
 		return len(text), nil
 	}
-	timer := time.NewTimer(linePatience)
+	timer := time.NewTimer(lineWriteTimeout)
 	defer timer.Stop()
 	select {
 	case <-l.done:
@@ -74,48 +74,48 @@ func (o *output) Write(text []byte) (int, error) {
 
 // WriteLast queues the process's exit message, even if the queue is full.
 func (o *output) WriteLast(text string) {
-	o.add(line{text: []byte(text), done: make(chan struct{})}, math.MaxInt)
+	o.enqueue(queuedLine{text: []byte(text), done: make(chan struct{})}, math.MaxInt)
 }
 
 // enqueue queues a line if it fits within limitBytes, and reports whether the caller should wait for it.
 // After a line was dropped, the queue must drain to half the limit first. Otherwise every other line would be
 // a drop notice.
-func (o *output) add(l line, room int) (wait bool) {
+func (o *output) enqueue(l queuedLine, limitBytes int) (wait bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.lost > 0 {
-		room /= 2
+	if o.dropped > 0 {
+		limitBytes /= 2
 	}
-	if o.bytes > 0 && o.bytes+len(l.text) > room {
-		o.lost++
+	if o.queuedBytes > 0 && o.queuedBytes+len(l.text) > limitBytes {
+		o.dropped++
 		return false
 	}
-	l.lost, o.lost = o.lost, 0
-	o.waiting = append(o.waiting, l)
-	o.bytes += len(l.text)
+	l.droppedBefore, o.dropped = o.dropped, 0
+	o.queue = append(o.queue, l)
+	o.queuedBytes += len(l.text)
 	if !o.writing {
 		o.writing = true
-		go o.writeWaiting()
+		go o.drainQueue()
 	}
 	return !o.slow
 }
 
-func (o *output) writeWaiting() {
+func (o *output) drainQueue() {
 	for {
-		l, ok := o.next()
+		l, ok := o.dequeue()
 		if !ok {
 			return
 		}
-		o.unwritten += l.lost
-		if o.unwritten > 0 && o.write(o.tell(o.unwritten)) {
-			o.unwritten = 0
+		o.unreported += l.droppedBefore
+		if o.unreported > 0 && o.write(o.dropNotice(o.unreported)) {
+			o.unreported = 0
 		}
 		if l.text != nil && !o.write(l.text) {
-			o.unwritten++
+			o.unreported++
 		}
 		o.mu.Lock()
-		o.bytes -= len(l.text)
-		o.written++
+		o.queuedBytes -= len(l.text)
+		o.processed++
 		o.mu.Unlock()
 		close(l.done)
 	}
@@ -123,16 +123,16 @@ func (o *output) writeWaiting() {
 
 // dequeue removes the first queued line. If the queue is empty but lines were dropped, it returns a line
 // without text that carries their count.
-func (o *output) next() (l line, ok bool) {
+func (o *output) dequeue() (l queuedLine, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch {
-	case len(o.waiting) > 0:
-		l, o.waiting = o.waiting[0], o.waiting[1:]
-	case o.lost > 0:
-		l, o.lost = line{lost: o.lost, done: make(chan struct{})}, 0
+	case len(o.queue) > 0:
+		l, o.queue = o.queue[0], o.queue[1:]
+	case o.dropped > 0:
+		l, o.dropped = queuedLine{droppedBefore: o.dropped, done: make(chan struct{})}, 0
 	default:
-		o.waiting, o.writing, o.slow = nil, false, false
+		o.queue, o.writing, o.slow = nil, false, false
 		return l, false
 	}
 	return l, true
@@ -140,10 +140,10 @@ func (o *output) next() (l line, ok bool) {
 
 // write writes either the whole line or nothing. After a partial write, it retries until the rest is written.
 func (o *output) write(text []byte) bool {
-	awaitRoom(o.w, len(text))
+	waitForPipeSpace(o.w, len(text))
 	n, err := o.w.Write(text)
-	for begun := n > 0; err != nil && n < len(text); {
-		if !begun {
+	for partial := n > 0; err != nil && n < len(text); {
+		if !partial {
 			return false
 		}
 		time.Sleep(retryDelay)
@@ -156,9 +156,9 @@ func (o *output) write(text []byte) bool {
 // Sync waits until all queued lines are written, within the limits of syncStallTimeout and syncTimeout.
 func (o *output) Sync() error {
 	begin := time.Now()
-	for last, since := 0, begin; time.Since(since) < endPatience && time.Since(begin) < endLimit; time.Sleep(time.Millisecond) {
+	for last, since := 0, begin; time.Since(since) < syncStallTimeout && time.Since(begin) < syncTimeout; time.Sleep(time.Millisecond) {
 		o.mu.Lock()
-		writing, written := o.writing, o.written
+		writing, written := o.writing, o.processed
 		o.mu.Unlock()
 		if !writing {
 			return nil
@@ -177,7 +177,7 @@ var outputs struct {
 }
 
 // openOutput returns the output for w. Outputs for the same *os.File are shared.
-func openOutput(w io.Writer, tell func(lost int) []byte) *output {
+func openOutput(w io.Writer, dropNotice func(dropped int) []byte) *output {
 	outputs.Lock()
 	defer outputs.Unlock()
 	for _, o := range outputs.all {
@@ -185,7 +185,7 @@ func openOutput(w io.Writer, tell func(lost int) []byte) *output {
 			return o
 		}
 	}
-	o := &output{w: w, tell: tell}
+	o := &output{w: w, dropNotice: dropNotice}
 	outputs.all = append(outputs.all, o)
 	return o
 }
@@ -195,9 +195,9 @@ func Sync() {
 	outputs.Lock()
 	all := slices.Clone(outputs.all)
 	outputs.Unlock()
-	var waiting sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, o := range all {
-		waiting.Go(func() { _ = o.Sync() }) // there is nowhere left to report the error
+		wg.Go(func() { _ = o.Sync() }) // there is nowhere left to report the error
 	}
-	waiting.Wait()
+	wg.Wait()
 }

@@ -35,9 +35,9 @@ func fullPipe(t *testing.T) (r, w *os.File) {
 }
 
 // Lines that do not fit into a blocked pipe are dropped and counted. The others arrive complete and in order.
-func TestOutputThatHangs(t *testing.T) {
+func TestBlockedOutput(t *testing.T) {
 	r, w := fullPipe(t)
-	o := &output{w: w, tell: func(lost int) []byte { return fmt.Appendf(nil, "lost %d\n", lost) }}
+	o := &output{w: w, dropNotice: func(dropped int) []byte { return fmt.Appendf(nil, "lost %d\n", dropped) }}
 	const lines = 1000
 	begin := time.Now()
 	for i := range lines {
@@ -53,7 +53,7 @@ func TestOutputThatHangs(t *testing.T) {
 		_ = o.Sync()
 		fmt.Fprintln(o, "end")
 	}()
-	next, lost := 0, 0
+	next, dropped := 0, 0
 	for in := bufio.NewReader(r); ; {
 		text, err := in.ReadString('\n')
 		if err != nil {
@@ -64,13 +64,13 @@ func TestOutputThatHangs(t *testing.T) {
 		case text == "\n":
 			continue
 		case text == "end\n":
-			if next != lines || lost == 0 {
-				t.Errorf("%d lines are accounted for, %d of them as lost", next, lost)
+			if next != lines || dropped == 0 {
+				t.Errorf("%d lines are accounted for, %d of them as lost", next, dropped)
 			}
 			return
 		case strings.HasPrefix(text, "lost "):
 			_, err = fmt.Sscanf(text, "lost %d", &i)
-			next, lost = next+i, lost+i
+			next, dropped = next+i, dropped+i
 		default:
 			if _, err = fmt.Sscanf(text, "%d", &i); i != next || len(text) != len(fmt.Sprint(i))+2+10*i {
 				t.Fatalf("line %d has %d bytes and comes as number %d", i, len(text), next)
@@ -84,13 +84,13 @@ func TestOutputThatHangs(t *testing.T) {
 }
 
 // fullDiskWriter fails partway through a line, like a full disk.
-type refusing struct {
+type fullDiskWriter struct {
 	mu   sync.Mutex
 	room int
 	got  bytes.Buffer
 }
 
-func (r *refusing) Write(p []byte) (int, error) {
+func (r *fullDiskWriter) Write(p []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n := min(len(p), r.room)
@@ -102,16 +102,16 @@ func (r *refusing) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-func (r *refusing) free(n int) {
+func (r *fullDiskWriter) free(n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.room = n
 }
 
 // A partially written line is completed once there is space. Lines that could not be written are counted.
-func TestOutputWithoutRoom(t *testing.T) {
-	r := &refusing{}
-	o := &output{w: r, tell: func(lost int) []byte { return fmt.Appendf(nil, "lost %d\n", lost) }}
+func TestOutputOnFullDisk(t *testing.T) {
+	r := &fullDiskWriter{}
+	o := &output{w: r, dropNotice: func(dropped int) []byte { return fmt.Appendf(nil, "lost %d\n", dropped) }}
 	fmt.Fprintln(o, "one")
 	fmt.Fprintln(o, "two")
 	r.free(9)

@@ -9,13 +9,13 @@ import (
 )
 
 // pipeBufBytes is PIPE_BUF, the largest write to a pipe that is atomic.
-const pipeLine = 4096
+const pipeBufBytes = 4096
 
 // waitForPipeSpace blocks until a long line fits into the pipe. Otherwise the line would be truncated if the
 // process exited before the pipe was read. It returns immediately if w is not a pipe.
-func awaitRoom(w io.Writer, lineBytes int) {
+func waitForPipeSpace(w io.Writer, lineBytes int) {
 	file, ok := w.(*os.File)
-	if !ok || lineBytes <= pipeLine {
+	if !ok || lineBytes <= pipeBufBytes {
 		return
 	}
 	conn, err := file.SyscallConn()
@@ -42,6 +42,6 @@ func fitsIntoPipe(fd, lineBytes int) bool {
 	if err != nil {
 		return true // not a pipe
 	}
-	held, err := unix.IoctlGetInt(fd, unix.TIOCINQ)
-	return err != nil || held == 0 || 2*held+2*pipeLine+lineBytes <= size
+	unreadBytes, err := unix.IoctlGetInt(fd, unix.TIOCINQ)
+	return err != nil || unreadBytes == 0 || 2*unreadBytes+2*pipeBufBytes+lineBytes <= size
 }

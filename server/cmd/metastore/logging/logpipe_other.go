@@ -5,4 +5,4 @@ package logging
 import "io"
 
 // waitForPipeSpace does nothing on systems that cannot report how full a pipe is.
-func awaitRoom(io.Writer, int) {}
+func waitForPipeSpace(io.Writer, int) {}

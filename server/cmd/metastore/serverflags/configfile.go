@@ -31,7 +31,7 @@ var sections = map[string]section{
 		"client-cert-auth": "client-cert-auth", "trusted-ca-file": "trusted-ca-file", "auto-tls": "auto-tls",
 		"crl-file": "client-crl-file", "client-crl-file": "client-crl-file",
 		"allowed-cn": clientCNsFlag, "allowed-hostname": "client-cert-allowed-hostname",
-		"skip-client-san-verification": clientSkipFlag,
+		"skip-client-san-verification": clientSkipSANFlag,
 	}},
 	"peer-transport-security": {flags: map[string]string{
 		"cert-file": "peer-cert-file", "key-file": "peer-key-file", "client-cert-file": "peer-client-cert-file", "client-key-file": "peer-client-key-file",
@@ -67,7 +67,7 @@ var listFlags = []string{
 }
 
 // blankLinePattern matches whitespace-only lines, which the YAML parser can reject.
-var blank = regexp.MustCompile(`(?m)^[ \t]+\r?$`)
+var blankLinePattern = regexp.MustCompile(`(?m)^[ \t]+\r?$`)
 
 // readConfigFile sets the flag that corresponds to each key in the file. An empty value keeps the default.
 func (f *Flags) readConfigFile(fs *pflag.FlagSet, name string) error {
@@ -75,16 +75,16 @@ func (f *Flags) readConfigFile(fs *pflag.FlagSet, name string) error {
 	if err != nil {
 		return fmt.Errorf("--config-file: %w", err)
 	}
-	b = blank.ReplaceAll(b, nil)
+	b = blankLinePattern.ReplaceAll(b, nil)
 	var file yaml.Node
 	var keys map[string]yaml.Node
 	err = yaml.Unmarshal(b, &file)
 	if err == nil && !file.IsZero() {
-		f.dropRepeated(&file)
+		f.dropDuplicateKeys(&file)
 		err = file.Decode(&keys)
 	}
 	if err != nil {
-		return fmt.Errorf("--config-file=%s is not a valid YAML mapping: %w%s", name, err, where(b))
+		return fmt.Errorf("--config-file=%s is not a valid YAML mapping: %w%s", name, err, locateSyntaxError(b))
 	}
 	top := section{sections: sections}
 	if err := f.readSection(fs, "", top, keys); err != nil {
@@ -94,31 +94,31 @@ func (f *Flags) readConfigFile(fs *pflag.FlagSet, name string) error {
 }
 
 // dropDuplicateKeys lowercases all keys and keeps only the last of any duplicates, as etcd does.
-func (f *Flags) dropRepeated(n *yaml.Node) {
+func (f *Flags) dropDuplicateKeys(n *yaml.Node) {
 	if n.Kind == yaml.MappingNode {
 		last := map[string]int{}
 		for i := 0; i+1 < len(n.Content); i += 2 {
 			n.Content[i].Value = strings.ToLower(n.Content[i].Value)
 			last[n.Content[i].Value] = i
 		}
-		var kept []*yaml.Node
+		var unique []*yaml.Node
 		for i := 0; i+1 < len(n.Content); i += 2 {
 			if key := n.Content[i]; last[key.Value] != i {
-				f.note(slog.LevelWarn, "duplicate key in the config file - using the last value", "key", key.Value, "line", key.Line)
+				f.logLater(slog.LevelWarn, "duplicate key in the config file - using the last value", "key", key.Value, "line", key.Line)
 				continue
 			}
-			kept = append(kept, n.Content[i:i+2]...)
+			unique = append(unique, n.Content[i:i+2]...)
 		}
-		n.Content = kept
+		n.Content = unique
 	}
-	for _, below := range n.Content {
-		f.dropRepeated(below)
+	for _, child := range n.Content {
+		f.dropDuplicateKeys(child)
 	}
 }
 
 // locateSyntaxError returns a message suffix that names the first top-level setting that is not valid YAML on
 // its own. For many errors, the parser does not report a line number.
-func where(file []byte) string {
+func locateSyntaxError(file []byte) string {
 	var setting []byte
 	first := 0
 	lines := bytes.SplitAfter(file, []byte("\n"))
@@ -128,7 +128,7 @@ func where(file []byte) string {
 	}
 	for i, l := range append(lines, []byte("end")) {
 		// Indented lines, comments, list items and closing brackets continue the current setting.
-		if begins := len(l) > 0 && !bytes.ContainsAny(l[:1], " \t\r\n#]}-"); !begins {
+		if startsSetting := len(l) > 0 && !bytes.ContainsAny(l[:1], " \t\r\n#]}-"); !startsSetting {
 			setting = append(setting, l...)
 			continue
 		}
@@ -148,15 +148,15 @@ func (f *Flags) readSection(fs *pflag.FlagSet, path string, s section, keys map[
 		inner, nested := s.sections[key]
 		switch {
 		case nested:
-			var below map[string]yaml.Node
-			if err := value.Decode(&below); err != nil {
-				errs = append(errs, badValue(path+key, &value, "a section with nested keys"))
+			var nestedKeys map[string]yaml.Node
+			if err := value.Decode(&nestedKeys); err != nil {
+				errs = append(errs, invalidValueError(path+key, &value, "a section with nested keys"))
 				continue
 			}
-			errs = append(errs, f.readSection(fs, path+key+".", inner, below))
+			errs = append(errs, f.readSection(fs, path+key+".", inner, nestedKeys))
 		case path == "":
-			old, err := f.readOldKey(fs, key, &value)
-			if !old {
+			isLegacy, err := f.readLegacyKey(fs, key, &value)
+			if !isLegacy {
 				err = f.setFromFile(fs, key, key, &value)
 			}
 			errs = append(errs, err)
@@ -170,13 +170,13 @@ func (f *Flags) readSection(fs *pflag.FlagSet, path string, s section, keys map[
 // setFromFile sets a flag from a YAML value of a matching type. As in etcd, an unknown key is ignored.
 func (f *Flags) setFromFile(fs *pflag.FlagSet, key, flag string, v *yaml.Node) error {
 	fl := fs.Lookup(flag)
-	if fl == nil || fl.Hidden || slices.Contains(notFromEnvironment, flag) {
-		if begins := key[:min(len(key), 4)]; slices.ContainsFunc(ownSettings, func(s string) bool { return strings.HasPrefix(s, begins) }) {
+	if fl == nil || fl.Hidden || slices.Contains(commandLineOnlyFlags, flag) {
+		if prefix := key[:min(len(key), 4)]; slices.ContainsFunc(metaStoreFlags, func(s string) bool { return strings.HasPrefix(s, prefix) }) {
 			// The key looks like a misspelled MetaStore setting, which no etcd config file would contain, so
 			// reject it.
 			return fmt.Errorf("line %d: unknown setting %q; see metastore --help for the available settings", v.Line, key)
 		}
-		f.note(slog.LevelWarn, "unknown key in the config file - ignoring; see metastore --help for the available settings", "key", key, "line", v.Line)
+		f.logLater(slog.LevelWarn, "unknown key in the config file - ignoring; see metastore --help for the available settings", "key", key, "line", v.Line)
 		return nil
 	}
 	text, allowed, ok := scalarText(fl, v)
@@ -185,13 +185,13 @@ func (f *Flags) setFromFile(fs *pflag.FlagSet, key, flag string, v *yaml.Node) e
 		if _, _, fits := scalarText(fl, &plain); fits && isQuoted(v) {
 			allowed += ", without quotes"
 		}
-		return badValue(key, v, allowed)
+		return invalidValueError(key, v, allowed)
 	}
 	if text == "" {
 		return nil
 	}
 	if err := fs.Set(flag, text); err != nil {
-		return fmt.Errorf("%w (%w)", badValue(key, v, allowed), err)
+		return fmt.Errorf("%w (%w)", invalidValueError(key, v, allowed), err)
 	}
 	return nil
 }
@@ -205,7 +205,7 @@ func scalarText(fl *pflag.Flag, v *yaml.Node) (text, allowed string, ok bool) {
 	if v.Kind == yaml.ScalarNode && (v.Tag == "!!null" || v.Value == "") {
 		return "", "", true
 	}
-	whole := v.ShortTag() == "!!int" || v.ShortTag() == "!!float" && withoutExponent(v.Value) != v.Value
+	isInteger := v.ShortTag() == "!!int" || v.ShortTag() == "!!float" && withoutExponent(v.Value) != v.Value
 	switch fl.Value.Type() {
 	case "bool":
 		var b bool
@@ -214,13 +214,13 @@ func scalarText(fl *pflag.Flag, v *yaml.Node) (text, allowed string, ok bool) {
 	case "int", "int64":
 		var n int64
 		err := v.Decode(&n)
-		return strconv.FormatInt(n, 10), "an integer", err == nil && whole
+		return strconv.FormatInt(n, 10), "an integer", err == nil && isInteger
 	case "uint", "uint32", "uint64":
 		var n uint64
 		err := v.Decode(&n)
-		return strconv.FormatUint(n, 10), "a non-negative integer", err == nil && whole
+		return strconv.FormatUint(n, 10), "a non-negative integer", err == nil && isInteger
 	case "duration":
-		if whole { // etcd's config files give durations in nanoseconds
+		if isInteger { // etcd's config files give durations in nanoseconds
 			var n int64
 			err := v.Decode(&n)
 			return time.Duration(n).String(), "an integer number of nanoseconds or a duration such as 10s", err == nil
@@ -232,7 +232,7 @@ func scalarText(fl *pflag.Flag, v *yaml.Node) (text, allowed string, ok bool) {
 		var list []string
 		err := v.Decode(&list)
 		text = strings.Join(list, ",")
-		return text, "a list of strings", err == nil && (len(list) == 0 || len(split(text)) > 0)
+		return text, "a list of strings", err == nil && (len(list) == 0 || len(splitList(text)) > 0)
 	}
 	return v.Value, "a string", v.Kind == yaml.ScalarNode
 }
@@ -241,7 +241,7 @@ func isQuoted(v *yaml.Node) bool {
 	return v.Kind == yaml.ScalarNode && v.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) != 0
 }
 
-func badValue(key string, v *yaml.Node, allowed string) error {
+func invalidValueError(key string, v *yaml.Node, allowed string) error {
 	text := v.Value
 	if isQuoted(v) {
 		text = strconv.Quote(text)

@@ -95,7 +95,7 @@ feature-gates: CompactHashCheck=true
 }
 
 // Config files are accepted in the variations that editors, Windows and users produce.
-func TestConfigFilesAsPeopleSaveThem(t *testing.T) {
+func TestConfigFileFormattingVariants(t *testing.T) {
 	const plain = "name: m0\nlog-outputs: [LOG]\npre-vote: false\ncipher-suites: [TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]\npeer-transport-security:\n  auto-tls: true\n"
 	for what, text := range map[string]string{
 		"plain":           plain,

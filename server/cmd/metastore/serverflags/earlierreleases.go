@@ -22,9 +22,9 @@ var retiredKeys = []string{
 var retiredValues = map[string]string{"discovery-fallback": "proxy", "logger": "capnslog"}
 
 // experimentalPrefix is the former prefix of settings that have since dropped it or become feature gates.
-const experimental = "experimental-"
+const experimentalPrefix = "experimental-"
 
-var gatesOfKeys = map[string]string{
+var featureGateByKey = map[string]string{
 	"experimental-compact-hash-check-enabled":        "CompactHashCheck",
 	"experimental-enable-lease-checkpoint":           "LeaseCheckpoint",
 	"experimental-enable-lease-checkpoint-persist":   "LeaseCheckpointPersist",
@@ -34,49 +34,49 @@ var gatesOfKeys = map[string]string{
 }
 
 // readLegacyKey handles a key from an older etcd release and logs a warning. ok is false for any other key.
-func (f *Flags) readOldKey(fs *pflag.FlagSet, key string, v *yaml.Node) (ok bool, err error) {
+func (f *Flags) readLegacyKey(fs *pflag.FlagSet, key string, v *yaml.Node) (ok bool, err error) {
 	if slices.Contains(retiredKeys, key) {
-		f.note(slog.LevelWarn, "key is no longer supported - ignoring", "key", key)
+		f.logLater(slog.LevelWarn, "key is no longer supported - ignoring", "key", key)
 		return true, nil
 	}
 	if old := retiredValues[key]; old != "" && v.Value == old {
-		f.note(slog.LevelWarn, "value is no longer supported - ignoring", "key", key, "value", old)
+		f.logLater(slog.LevelWarn, "value is no longer supported - ignoring", "key", key, "value", old)
 		return true, nil
 	}
-	if gate := gatesOfKeys[key]; gate != "" {
+	if gate := featureGateByKey[key]; gate != "" {
 		var on bool
 		if err := v.Decode(&on); err != nil {
-			return true, badValue(key, v, "true or false")
+			return true, invalidValueError(key, v, "true or false")
 		}
-		f.oldGates = append(f.oldGates, fmt.Sprintf("%s=%v", gate, on))
-		f.note(slog.LevelWarn, "key has been replaced by a feature gate", "key", key, "feature-gate", gate)
+		f.legacyGates = append(f.legacyGates, fmt.Sprintf("%s=%v", gate, on))
+		f.logLater(slog.LevelWarn, "key has been replaced by a feature gate", "key", key, "feature-gate", gate)
 		return true, nil
 	}
-	name, found := strings.CutPrefix(key, experimental)
+	name, found := strings.CutPrefix(key, experimentalPrefix)
 	if !found || fs.Lookup(name) == nil {
 		return false, nil
 	}
-	f.note(slog.LevelWarn, "key has been renamed", "key", key, "name", name)
+	f.logLater(slog.LevelWarn, "key has been renamed", "key", key, "name", name)
 	return true, f.setFromFile(fs, key, name, v)
 }
 
 // renamedFlags maps flags of older etcd releases to their replacement, as NAME or NAME=VALUE.
-var renamed = map[string]string{
+var renamedFlags = map[string]string{
 	"ca-file": "trusted-ca-file", "peer-ca-file": "peer-trusted-ca-file",
 	"debug": "log-level=debug", "log-output": "log-outputs",
 }
 
 // replacementFlag returns the replacement for a flag of an older etcd release, as NAME or NAME=VALUE. It
 // returns "" if the flag was removed without a replacement. ok is false if the flag never existed.
-func successor(fs *pflag.FlagSet, name, value string) (now string, ok bool) {
-	if gate := gatesOfKeys[name]; gate != "" {
+func replacementFlag(fs *pflag.FlagSet, name, value string) (replacement string, ok bool) {
+	if gate := featureGateByKey[name]; gate != "" {
 		return fmt.Sprintf("feature-gates=%s=%s", gate, cmp.Or(value, "true")), true
 	}
-	if now := renamed[name]; now != "" {
-		return now, true
+	if replacement := renamedFlags[name]; replacement != "" {
+		return replacement, true
 	}
-	if now, found := strings.CutPrefix(name, experimental); found && fs.Lookup(now) != nil {
-		return now, true
+	if replacement, found := strings.CutPrefix(name, experimentalPrefix); found && fs.Lookup(replacement) != nil {
+		return replacement, true
 	}
 	return "", slices.Contains(retiredKeys, name)
 }
@@ -84,7 +84,7 @@ func successor(fs *pflag.FlagSet, name, value string) (now string, ok bool) {
 // CheckRemovedFlags returns an error that lists all flags of older etcd releases in args, along with their
 // replacements. They are reported together because an old command line often contains several.
 func CheckRemovedFlags(fs *pflag.FlagSet, args []string) error {
-	var found []string
+	var problems []string
 	for i := 0; i < len(args) && args[i] != "--"; i++ {
 		if !strings.HasPrefix(args[i], "-") {
 			continue
@@ -96,15 +96,15 @@ func CheckRemovedFlags(fs *pflag.FlagSet, args []string) error {
 			}
 			continue
 		}
-		switch now, ok := successor(fs, name, value); {
-		case ok && now != "":
-			found = append(found, fmt.Sprintf("--%s is now --%s", name, now))
+		switch replacement, ok := replacementFlag(fs, name, value); {
+		case ok && replacement != "":
+			problems = append(problems, fmt.Sprintf("--%s is now --%s", name, replacement))
 		case ok:
-			found = append(found, fmt.Sprintf("--%s has been removed", name))
+			problems = append(problems, fmt.Sprintf("--%s has been removed", name))
 		}
 	}
-	if len(found) == 0 {
+	if len(problems) == 0 {
 		return nil
 	}
-	return fmt.Errorf("unsupported flags from an older etcd release: %s", strings.Join(found, ", "))
+	return fmt.Errorf("unsupported flags from an older etcd release: %s", strings.Join(problems, ", "))
 }

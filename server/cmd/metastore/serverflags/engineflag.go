@@ -25,6 +25,6 @@ func RegisterEngine(fs *pflag.FlagSet, value *string) {
 // RocksDB.
 func WarnIfMemoryFallback(l *slog.Logger, fs *pflag.FlagSet) {
 	if !rocksdb.Built && !fs.Changed(EngineFlag) {
-		l.Warn("this binary was built without RocksDB, so all data is kept in memory; "+rocksdb.HowToGet, EngineFlag, config.EngineMemory)
+		l.Warn("this binary was built without RocksDB, so all data is kept in memory; "+rocksdb.InstallHint, EngineFlag, config.EngineMemory)
 	}
 }

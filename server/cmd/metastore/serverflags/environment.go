@@ -11,36 +11,36 @@ import (
 	"github.com/spf13/pflag"
 )
 
-const variablePrefix = "ETCD_"
+const envVarPrefix = "ETCD_"
 
 // envVarName returns the name of the environment variable for a flag.
-func variable(flag string) string {
-	return variablePrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+func envVarName(flag string) string {
+	return envVarPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
 // readEnvironment sets flags from their environment variables, and queues a warning for each unrecognized
 // ETCD_* variable.
 func (f *Flags) readEnvironment(fs *pflag.FlagSet) error {
-	if err := f.readEnvironmentOf(fs, func(string) bool { return true }); err != nil {
+	if err := f.readEnvironmentFor(fs, func(string) bool { return true }); err != nil {
 		return err
 	}
-	known := map[string]bool{variable("version"): true, variable("config-file"): true}
-	fs.VisitAll(func(fl *pflag.Flag) { known[variable(fl.Name)] = true })
-	if os.Getenv(variable("version")) != "" {
-		f.note(slog.LevelWarn, "cannot set special environment variable", "key", variable("version"))
+	known := map[string]bool{envVarName("version"): true, envVarName("config-file"): true}
+	fs.VisitAll(func(fl *pflag.Flag) { known[envVarName(fl.Name)] = true })
+	if os.Getenv(envVarName("version")) != "" {
+		f.logLater(slog.LevelWarn, "cannot set special environment variable", "key", envVarName("version"))
 	}
 	for _, env := range os.Environ() {
 		name, value, _ := strings.Cut(env, "=")
-		if !strings.HasPrefix(name, variablePrefix) || known[name] {
+		if !strings.HasPrefix(name, envVarPrefix) || known[name] {
 			continue
 		}
 		attrs := []any{"environment-variable", name}
-		flag := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, variablePrefix), "_", "-"))
-		if now, _ := successor(fs, flag, value); now != "" {
-			now, value, _ := strings.Cut(now, "=")
-			attrs = append(attrs, "now", strings.TrimSuffix(variable(now)+"="+value, "="))
+		flag := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, envVarPrefix), "_", "-"))
+		if replacement, _ := replacementFlag(fs, flag, value); replacement != "" {
+			replacement, value, _ := strings.Cut(replacement, "=")
+			attrs = append(attrs, "now", strings.TrimSuffix(envVarName(replacement)+"="+value, "="))
 		}
-		f.note(slog.LevelWarn, "unrecognized environment variable", attrs...)
+		f.logLater(slog.LevelWarn, "unrecognized environment variable", attrs...)
 	}
 	return nil
 }
@@ -48,13 +48,13 @@ func (f *Flags) readEnvironment(fs *pflag.FlagSet) error {
 // readEnvironmentFor sets the flags for which wanted returns true from their environment variables. Setting
 // both a flag and its variable is an error, even with the same value, because one of the two was probably
 // overlooked.
-func (f *Flags) readEnvironmentOf(fs *pflag.FlagSet, wanted func(name string) bool) error {
+func (f *Flags) readEnvironmentFor(fs *pflag.FlagSet, wanted func(name string) bool) error {
 	var errs []error
 	fs.VisitAll(func(fl *pflag.Flag) {
-		if !wanted(fl.Name) || slices.Contains(notFromEnvironment, fl.Name) || slices.Contains(retired, fl.Name) {
+		if !wanted(fl.Name) || slices.Contains(commandLineOnlyFlags, fl.Name) || slices.Contains(retiredFlags, fl.Name) {
 			return
 		}
-		name := variable(fl.Name)
+		name := envVarName(fl.Name)
 		v := os.Getenv(name)
 		switch {
 		case v == "":
@@ -65,11 +65,11 @@ func (f *Flags) readEnvironmentOf(fs *pflag.FlagSet, wanted func(name string) bo
 				errs = append(errs, fmt.Errorf("%s=%s is not valid: %w", name, v, err))
 				return
 			}
-			f.note(slog.LevelInfo, "recognized and used environment variable", "variable-name", name, "variable-value", v)
+			f.logLater(slog.LevelInfo, "recognized and used environment variable", "variable-name", name, "variable-value", v)
 		}
 	})
 	return errors.Join(errs...)
 }
 
 // commandLineOnlyFlags lists the flags that cannot be set through the environment or a config file.
-var notFromEnvironment = []string{"help", "version", "config-file"}
+var commandLineOnlyFlags = []string{"help", "version", "config-file"}

@@ -26,7 +26,7 @@ import (
 type Flags struct {
 	configFile string
 	log        logging.Options
-	c          config.Config
+	cfg        config.Config
 
 	// Raw flag values, which parse converts.
 	listenClient, listenClientHTTP, advertiseClient, listenPeer, advertisePeer, listenMetrics string
@@ -36,27 +36,27 @@ type Flags struct {
 	featureGates, compression                                                                 string
 
 	// legacyGates holds the feature gates that a config file sets through their former experimental-* keys.
-	oldGates []string
+	legacyGates []string
 
 	// pendingLogs holds messages to be logged once the logger exists.
-	notes []note
+	pendingLogs []pendingLog
 }
 
 // pendingLog is a log message produced before the logger exists.
-type note struct {
+type pendingLog struct {
 	level slog.Level
 	text  string
 	attrs []any
 }
 
-func (f *Flags) note(level slog.Level, text string, attrs ...any) {
-	f.notes = append(f.notes, note{level, text, attrs})
+func (f *Flags) logLater(level slog.Level, text string, attrs ...any) {
+	f.pendingLogs = append(f.pendingLogs, pendingLog{level, text, attrs})
 }
 
 // Config returns the member's validated configuration, and opens its log. fs must be the parsed flag set that
 // was passed to Register.
 func (f *Flags) Config(fs *pflag.FlagSet) (config.Config, error) {
-	f, fs, err := f.gather(fs)
+	f, fs, err := f.mergeSources(fs)
 	if err != nil {
 		return config.Config{}, err
 	}
@@ -66,27 +66,27 @@ func (f *Flags) Config(fs *pflag.FlagSet) (config.Config, error) {
 // Inspect returns the settings that a member with this command line has, given the current environment.
 // Unlike Flags.Config, it opens no log and neither completes nor validates the configuration.
 func Inspect(args []string) (config.Config, error) {
-	var given Flags
+	var parsed Flags
 	fs := pflag.NewFlagSet("metastore", pflag.ContinueOnError)
-	given.Register(fs)
+	parsed.Register(fs)
 	if err := fs.Parse(NormalizeDashes(fs, args)); err != nil {
 		return config.Config{}, err
 	}
-	f, _, err := given.gather(fs)
+	f, _, err := parsed.mergeSources(fs)
 	if err != nil {
 		return config.Config{}, err
 	}
-	c := f.c
+	c := f.cfg
 	err = f.parse(&c)
 	return c, err
 }
 
 // mergeSources merges flags, environment variables and the config file. If there is a config file, the result
 // is a new Flags and flag set.
-func (f *Flags) gather(fs *pflag.FlagSet) (*Flags, *pflag.FlagSet, error) {
+func (f *Flags) mergeSources(fs *pflag.FlagSet) (*Flags, *pflag.FlagSet, error) {
 	file := f.configFile
 	if file == "" {
-		file = os.Getenv(variable("config-file"))
+		file = os.Getenv(envVarName("config-file"))
 	}
 	if file == "" {
 		if err := f.readEnvironment(fs); err != nil {
@@ -100,44 +100,44 @@ func (f *Flags) gather(fs *pflag.FlagSet) (*Flags, *pflag.FlagSet, error) {
 	fromFile := &Flags{}
 	all := pflag.NewFlagSet("file", pflag.ContinueOnError)
 	fromFile.Register(all)
-	if err := errors.Join(f.readEnvironmentOf(fs, own), copyOwn(fs, all)); err != nil {
+	if err := errors.Join(f.readEnvironmentFor(fs, isMetaStoreFlag), copyMetaStoreFlags(fs, all)); err != nil {
 		return nil, nil, err
 	}
 	if err := fromFile.readConfigFile(all, file); err != nil {
 		return nil, nil, err
 	}
-	fromFile.note(slog.LevelInfo, "loaded server configuration, other configuration command line flags and environment variables will be ignored if provided", "path", file)
-	if names := replacedByFile(fs); len(names) > 0 {
-		fromFile.note(slog.LevelWarn, "these flags are ignored because a config file is used; move them into the file", "flags", names, "path", file)
+	fromFile.logLater(slog.LevelInfo, "loaded server configuration, other configuration command line flags and environment variables will be ignored if provided", "path", file)
+	if names := flagsIgnoredWithFile(fs); len(names) > 0 {
+		fromFile.logLater(slog.LevelWarn, "these flags are ignored because a config file is used; move them into the file", "flags", names, "path", file)
 	}
 	return fromFile, all, nil
 }
 
 // isMetaStoreFlag reports whether a flag is specific to MetaStore. etcd's config files do not contain these
 // settings, so a config file does not override the flags.
-func own(name string) bool {
-	return slices.Contains(ownSettings, name) || strings.HasPrefix(name, rocksDBSettings)
+func isMetaStoreFlag(name string) bool {
+	return slices.Contains(metaStoreFlags, name) || strings.HasPrefix(name, rocksDBFlagPrefix)
 }
 
 // rocksDBFlagPrefix is the prefix of all RocksDB flags.
-const rocksDBSettings = "rocksdb-"
+const rocksDBFlagPrefix = "rocksdb-"
 
-var ownSettings = []string{EngineFlag, "admin-trusted-ca-file", "force-new-cluster-once", "keyspace-domain", "raft-groups", rocksDBSettings}
+var metaStoreFlags = []string{EngineFlag, "admin-trusted-ca-file", "force-new-cluster-once", "keyspace-domain", "raft-groups", rocksDBFlagPrefix}
 
 // flagsIgnoredWithFile returns the flags on the command line that a config file overrides.
-func replacedByFile(fs *pflag.FlagSet) (names []string) {
+func flagsIgnoredWithFile(fs *pflag.FlagSet) (names []string) {
 	fs.Visit(func(fl *pflag.Flag) {
-		if !own(fl.Name) && fl.Name != "config-file" {
+		if !isMetaStoreFlag(fl.Name) && fl.Name != "config-file" {
 			names = append(names, "--"+fl.Name)
 		}
 	})
 	return names
 }
 
-func copyOwn(from, to *pflag.FlagSet) error {
+func copyMetaStoreFlags(from, to *pflag.FlagSet) error {
 	var errs []error
 	from.Visit(func(fl *pflag.Flag) {
-		if own(fl.Name) {
+		if isMetaStoreFlag(fl.Name) {
 			errs = append(errs, to.Set(fl.Name, fl.Value.String()))
 		}
 	})
@@ -146,14 +146,14 @@ func copyOwn(from, to *pflag.FlagSet) error {
 
 // build creates the configuration from the merged flag values.
 func (f *Flags) build(fs *pflag.FlagSet) (config.Config, error) {
-	c := f.c
+	c := f.cfg
 	logs, err := logging.New(f.log)
 	if err != nil {
 		return c, err
 	}
 	c.Logger, c.ClientTLS.Logger, c.PeerTLS.Logger = logs.Slog, logs.Zap, logs.Zap
 	c.Debug = f.log.Level == "debug"
-	for _, n := range f.notes {
+	for _, n := range f.pendingLogs {
 		c.Logger.Log(context.Background(), n.level, n.text, n.attrs...)
 	}
 	if c.DataDir == "" {
@@ -166,13 +166,13 @@ func (f *Flags) build(fs *pflag.FlagSet) (config.Config, error) {
 		c.WatchProgressInterval = config.Default().WatchProgressInterval
 	}
 	c.InitialTokenExplicit = fs.Changed("initial-cluster-token")
-	c.AsEtcd = true
-	fs.Visit(func(fl *pflag.Flag) { c.AsEtcd = c.AsEtcd && !own(fl.Name) })
-	if err := errors.Join(f.parse(&c), checkIgnored(fs)); err != nil {
+	c.EtcdSettingsOnly = true
+	fs.Visit(func(fl *pflag.Flag) { c.EtcdSettingsOnly = c.EtcdSettingsOnly && !isMetaStoreFlag(fl.Name) })
+	if err := errors.Join(f.parse(&c), validateIgnoredFlags(fs)); err != nil {
 		return c, err
 	}
 	f.useDefaultHost(&c, fs)
-	tellIgnored(&c, fs)
+	logIgnoredFlags(&c, fs)
 	WarnIfMemoryFallback(c.Logger, fs)
 	return c, c.Validate()
 }
@@ -205,13 +205,13 @@ func (f *Flags) parse(c *config.Config) error {
 		{"peer-cert-allowed-hostname", f.peerHosts, &c.PeerTLS.AllowedHostnames},
 		{"peer-cert-allowed-cn", f.peerCNs, &c.PeerTLS.AllowedCNs},
 	} {
-		if *l.into = split(l.list); len(*l.into) == 0 && l.list != "" { // an empty list would allow everyone
-			errs = append(errs, refuse(l.flag, l.list, "a list with at least one name"))
+		if *l.into = splitList(l.list); len(*l.into) == 0 && l.list != "" { // an empty list would allow everyone
+			errs = append(errs, invalidFlagError(l.flag, l.list, "a list with at least one name"))
 		}
 	}
-	c.Discovery.Spec.Endpoints = split(f.discoveryEndpoints)
+	c.Discovery.Spec.Endpoints = splitList(f.discoveryEndpoints)
 	c.RocksDB.Compression = rocksdb.Compression(f.compression)
-	if err := c.Features.Set(strings.Join(append(f.oldGates, split(f.featureGates)...), ",")); err != nil {
+	if err := c.Features.Set(strings.Join(append(f.legacyGates, splitList(f.featureGates)...), ",")); err != nil {
 		errs = append(errs, fmt.Errorf("--feature-gates=%s is not valid: %w; expected NAME=true|false pairs for these gates: %s",
 			f.featureGates, err, strings.Join(c.Features.KnownFeatures(), ", ")))
 	}
@@ -221,7 +221,7 @@ func (f *Flags) parse(c *config.Config) error {
 }
 
 // splitList splits a comma-separated list and drops empty elements.
-func split(list string) (parts []string) {
+func splitList(list string) (parts []string) {
 	for _, part := range strings.Split(list, ",") {
 		if part = strings.TrimSpace(part); part != "" {
 			parts = append(parts, part)
@@ -233,9 +233,9 @@ func split(list string) (parts []string) {
 // parseOrigins parses the value of --cors: a list of URLs, or "*".
 func parseOrigins(list string) ([]string, error) {
 	if list == "" || list == "*" {
-		return split(list), nil
+		return splitList(list), nil
 	}
-	urls, err := types.NewURLs(split(list))
+	urls, err := types.NewURLs(splitList(list))
 	if err != nil {
 		return nil, fmt.Errorf("--cors=%s is not valid: %w; expected * or URLs with a scheme, host and port", list, err)
 	}
@@ -269,17 +269,17 @@ func (f *Flags) useDefaultHost(c *config.Config, fs *pflag.FlagSet) {
 }
 
 // logIgnoredFlags warns about flags that were set but have no effect.
-func tellIgnored(c *config.Config, fs *pflag.FlagSet) {
+func logIgnoredFlags(c *config.Config, fs *pflag.FlagSet) {
 	fs.Visit(func(fl *pflag.Flag) {
-		if text, ok := deprecated[fl.Name]; ok {
+		if text, ok := deprecationWarnings[fl.Name]; ok {
 			c.Logger.Warn(text)
-		} else if i, ok := ignored[fl.Name]; ok && fl.Value.String() != fl.DefValue {
+		} else if i, ok := ignoredFlags[fl.Name]; ok && fl.Value.String() != fl.DefValue {
 			level := slog.LevelWarn
 			if fl.Name == "wal-dir" { // the user expects the WAL on another disk, and it is not there
 				level = slog.LevelError
 			}
-			c.Logger.Log(context.Background(), level, "--"+fl.Name+" has no effect: "+i.why, "flag", fl.Name, "value", fl.Value.String())
-		} else if slices.Contains(retired, fl.Name) {
+			c.Logger.Log(context.Background(), level, "--"+fl.Name+" has no effect: "+i.reason, "flag", fl.Name, "value", fl.Value.String())
+		} else if slices.Contains(retiredFlags, fl.Name) {
 			c.Logger.Warn("flag is no longer supported - ignoring", "flag-name", fl.Name)
 		}
 	})

@@ -61,7 +61,7 @@ func TestEveryFlagOfEtcd(t *testing.T) {
 
 // Every etcd flag is accepted on the command line with one or two dashes, from the environment, and as a
 // config file key.
-func TestEveryFlagFromEverywhere(t *testing.T) {
+func TestEveryFlagFromEverySource(t *testing.T) {
 	etcdFlags().VisitAll(func(f *flag.Flag) {
 		if f.Name == "config-file" {
 			return
@@ -71,7 +71,7 @@ func TestEveryFlagFromEverywhere(t *testing.T) {
 		case f.Name == "v2-deprecation":
 			value = "gone"
 		case value == "":
-			value = sample(f.Name)
+			value = sampleValue(f.Name)
 		}
 		for form, arg := range map[string]string{"--": "--" + f.Name + "=" + value, "-": "-" + f.Name + "=" + value} {
 			_, fs := newFlags()
@@ -80,7 +80,7 @@ func TestEveryFlagFromEverywhere(t *testing.T) {
 			}
 		}
 		t.Run(f.Name, func(t *testing.T) {
-			t.Setenv(variable(f.Name), value)
+			t.Setenv(envVarName(f.Name), value)
 			fl, fs := newFlags()
 			if err := fl.readEnvironment(fs); err != nil || !fs.Changed(f.Name) {
 				t.Errorf("from the environment: %v", err)
@@ -102,7 +102,7 @@ func TestEveryFlagFromEverywhere(t *testing.T) {
 }
 
 // sampleValue returns a valid value for a flag that has no default.
-func sample(name string) string {
+func sampleValue(name string) string {
 	switch {
 	case strings.HasSuffix(name, "urls"):
 		return "http://127.0.0.1:1"
@@ -119,7 +119,7 @@ func newFlags() (*Flags, *pflag.FlagSet) {
 	return f, fs
 }
 
-func TestTwoDashes(t *testing.T) {
+func TestNormalizeDashes(t *testing.T) {
 	_, fs := newFlags()
 	for _, c := range []struct{ in, want []string }{
 		{[]string{"-name", "a"}, []string{"--name", "a"}},
@@ -205,7 +205,7 @@ peer-transport-security:
 		"pre-vote":       {c.PreVote, false},
 		"progress":       {c.WatchProgressInterval, 10 * time.Minute},
 		"warning":        {c.WarnApplyAfter, 2 * time.Second},
-		"retention":      {c.AutoCompactionSetting, "5"},
+		"retention":      {c.AutoCompactionRetention, "5"},
 		"pprof":          {c.EnablePprof, true},
 		"suites":         {len(c.CipherSuites), 2},
 		"gate":           {c.Features.Enabled(config.StopGRPCServiceOnDefrag), true},
@@ -403,7 +403,7 @@ func TestEnvironmentRules(t *testing.T) {
 		t.Fatal(err)
 	}
 	var texts []string
-	for _, n := range f.notes {
+	for _, n := range f.pendingLogs {
 		texts = append(texts, fmt.Sprint(n.text, n.attrs))
 	}
 	for _, want := range []string{

@@ -10,43 +10,43 @@ import (
 
 // integerValue wraps an integer flag so that it also accepts scientific notation such as 8.589934592e+09,
 // which Helm uses for large numbers.
-type integer struct{ pflag.Value }
+type integerValue struct{ pflag.Value }
 
 // Set implements pflag.Value.
-func (i integer) Set(s string) error { return i.Value.Set(withoutExponent(s)) }
+func (i integerValue) Set(s string) error { return i.Value.Set(withoutExponent(s)) }
 
 // withoutExponent rewrites an integer given in floating-point notation as plain digits. It returns any other
 // input unchanged.
 func withoutExponent(s string) string {
-	const exact = 1 << 53 // float64 cannot represent all larger integers
+	const maxExactInteger = 1 << 53 // float64 cannot represent all larger integers
 	n, err := strconv.ParseFloat(s, 64)
-	if err != nil || !strings.ContainsAny(s, ".eE") || n != math.Trunc(n) || math.Abs(n) > exact {
+	if err != nil || !strings.ContainsAny(s, ".eE") || n != math.Trunc(n) || math.Abs(n) > maxExactInteger {
 		return s
 	}
 	return strconv.FormatFloat(n, 'f', 0, 64)
 }
 
 // acceptExponents wraps all integer flags in integerValue.
-func takeExponents(fs *pflag.FlagSet) {
+func acceptExponents(fs *pflag.FlagSet) {
 	fs.VisitAll(func(fl *pflag.Flag) {
 		switch fl.Value.Type() {
 		case "int", "int64", "uint", "uint32", "uint64":
-			fl.Value = integer{fl.Value}
+			fl.Value = integerValue{fl.Value}
 		}
 	})
 }
 
 // enumValue is a flag value from a fixed set of words. It also accepts the spellings that the
 // MetaStoreCluster and MetaStoreBackup resources use, such as RocksDB, Periodic and RestoreTest.
-type choice struct {
-	value *string
-	words []string
+type enumValue struct {
+	value   *string
+	allowed []string
 }
 
 // Enum returns a flag value that stores one of the allowed words in value. See enumValue for the accepted spellings.
-func Enum(value *string, allowed ...string) pflag.Value { return choice{value, allowed} }
+func Enum(value *string, allowed ...string) pflag.Value { return enumValue{value, allowed} }
 
-func (c choice) String() string {
+func (c enumValue) String() string {
 	if c.value == nil { // pflag also calls String on a zero value
 		return ""
 	}
@@ -54,13 +54,13 @@ func (c choice) String() string {
 }
 
 // Type implements pflag.Value. Config files treat the flag as a string.
-func (c choice) Type() string { return "string" }
+func (c enumValue) Type() string { return "string" }
 
 // Set implements pflag.Value. It stores an unknown word unchanged, so that validation can reject it with the
 // list of allowed words.
-func (c choice) Set(s string) error {
+func (c enumValue) Set(s string) error {
 	*c.value = s
-	for _, word := range c.words {
+	for _, word := range c.allowed {
 		if strings.EqualFold(strings.ReplaceAll(word, "-", ""), s) {
 			*c.value = word
 		}
@@ -69,9 +69,9 @@ func (c choice) Set(s string) error {
 }
 
 // featureGatesValue is the value of --feature-gates. As in etcd, repeated flags accumulate.
-type gates struct{ list *string }
+type featureGatesValue struct{ list *string }
 
-func (g gates) String() string {
+func (g featureGatesValue) String() string {
 	if g.list == nil {
 		return ""
 	}
@@ -79,10 +79,10 @@ func (g gates) String() string {
 }
 
 // Type implements pflag.Value. Config files treat the flag as a string.
-func (g gates) Type() string { return "string" }
+func (g featureGatesValue) Type() string { return "string" }
 
 // Set implements pflag.Value. Unknown gates are rejected later.
-func (g gates) Set(s string) error {
+func (g featureGatesValue) Set(s string) error {
 	*g.list = strings.Trim(*g.list+","+s, ",")
 	return nil
 }

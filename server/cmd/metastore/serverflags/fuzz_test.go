@@ -74,7 +74,7 @@ func asFile(fs *pflag.FlagSet) (text string, ok bool) {
 	ok = true
 	fs.Visit(func(fl *pflag.Flag) {
 		value := fl.Value.String()
-		if value == "" || fl.Hidden || slices.Contains(notFromEnvironment, fl.Name) {
+		if value == "" || fl.Hidden || slices.Contains(commandLineOnlyFlags, fl.Name) {
 			ok = false
 		}
 		if fl.Value.Type() == "string" {

@@ -13,11 +13,11 @@ import (
 
 // ignoredFlag is an etcd flag that has no effect in MetaStore. defaultValue also determines the flag's type.
 type ignoredFlag struct {
-	value any
-	why   string
+	defaultValue any
+	reason       string
 }
 
-var ignored = map[string]ignoredFlag{
+var ignoredFlags = map[string]ignoredFlag{
 	"backend-batch-interval":            {time.Duration(0), "writes are batched based on the WAL fsync latency"},
 	"backend-batch-limit":               {0, "writes are batched based on the WAL fsync latency"},
 	"backend-bbolt-freelist-type":       {"", "MetaStore does not use bbolt"},
@@ -42,23 +42,23 @@ var ignored = map[string]ignoredFlag{
 }
 
 // deprecationWarnings holds etcd's own warnings for deprecated flags.
-var deprecated = map[string]string{
+var deprecationWarnings = map[string]string{
 	"max-snapshots":  "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.",
 	"v2-deprecation": "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced, ignoring user input.",
 }
 
 // retiredFlags lists the flags that etcd itself accepts and ignores.
-var retired = []string{
+var retiredFlags = []string{
 	"cluster-active-size", "cluster-remove-delay", "cluster-sync-interval", "config", "force", "max-result-buffer",
 	"max-retry-attempts", "peer-heartbeat-interval", "peer-election-timeout", "retry-interval", "snapshot", "v", "vv",
 	"test.coverprofile", "test.outputdir",
 }
 
 func registerIgnored(fs *pflag.FlagSet) {
-	for _, name := range slices.Sorted(maps.Keys(ignored)) {
-		f := ignored[name]
-		usage := "Accepted for etcd compatibility, but has no effect: " + f.why + "."
-		switch v := f.value.(type) {
+	for _, name := range slices.Sorted(maps.Keys(ignoredFlags)) {
+		f := ignoredFlags[name]
+		usage := "Accepted for etcd compatibility, but has no effect: " + f.reason + "."
+		switch v := f.defaultValue.(type) {
 		case bool:
 			fs.Bool(name, v, usage)
 		case int:
@@ -73,7 +73,7 @@ func registerIgnored(fs *pflag.FlagSet) {
 			panic(fmt.Sprintf("flag %s has unsupported type %T", name, v))
 		}
 	}
-	for _, name := range retired {
+	for _, name := range retiredFlags {
 		fs.String(name, "", "")
 		fs.Lookup(name).NoOptDefVal = "true"
 		fs.Lookup(name).Hidden = true
@@ -81,7 +81,7 @@ func registerIgnored(fs *pflag.FlagSet) {
 }
 
 // validateIgnoredFlags rejects the same values of ignored flags that etcd rejects.
-func checkIgnored(fs *pflag.FlagSet) error {
+func validateIgnoredFlags(fs *pflag.FlagSet) error {
 	var errs []error
 	for name, allowed := range map[string][]string{
 		"logger":                      {"zap"},
@@ -90,17 +90,17 @@ func checkIgnored(fs *pflag.FlagSet) error {
 		"v2-deprecation":              {"write-only", "write-only-skip-check", "write-only-drop-data", "gone"},
 	} {
 		if v := fs.Lookup(name).Value.String(); !slices.Contains(allowed, v) {
-			errs = append(errs, refuse(name, v, strings.Join(slices.DeleteFunc(allowed, func(s string) bool { return s == "" }), ", ")))
+			errs = append(errs, invalidFlagError(name, v, strings.Join(slices.DeleteFunc(allowed, func(s string) bool { return s == "" }), ", ")))
 		}
 	}
 	const million = 1_000_000
 	on, _ := fs.GetBool("enable-distributed-tracing")
 	if rate, err := fs.GetInt("distributed-tracing-sampling-rate"); on && (err != nil || rate < 0 || rate > million) {
-		errs = append(errs, refuse("distributed-tracing-sampling-rate", rate, fmt.Sprintf("0 to %d", million)))
+		errs = append(errs, invalidFlagError("distributed-tracing-sampling-rate", rate, fmt.Sprintf("0 to %d", million)))
 	}
 	return errors.Join(errs...)
 }
 
-func refuse(flag string, value any, allowed string) error {
+func invalidFlagError(flag string, value any, allowed string) error {
 	return fmt.Errorf("--%s=%v is not valid: expected %s", flag, value, allowed)
 }

@@ -11,7 +11,7 @@ import (
 
 // Register defines all of a member's flags in fs.
 func (f *Flags) Register(fs *pflag.FlagSet) {
-	f.c = config.Default()
+	f.cfg = config.Default()
 	fs.StringVar(&f.configFile, "config-file", "", "Path to the server configuration file. If set, etcd's flags and environment "+
 		"variables are ignored. Durations in the file may also be integers in nanoseconds.")
 	f.registerMember(fs)
@@ -25,11 +25,11 @@ func (f *Flags) Register(fs *pflag.FlagSet) {
 	f.registerLog(fs)
 	f.registerRocksDB(fs)
 	registerIgnored(fs)
-	takeExponents(fs)
+	acceptExponents(fs)
 }
 
 func (f *Flags) registerMember(fs *pflag.FlagSet) {
-	c := &f.c
+	c := &f.cfg
 	fs.StringVar(&c.Name, "name", c.Name, "Human-readable name for this member.")
 	fs.StringVar(&c.DataDir, "data-dir", "", "Path to the data directory (default ${name}.metastore).")
 	RegisterEngine(fs, &c.StorageEngine)
@@ -48,14 +48,14 @@ func (f *Flags) registerMember(fs *pflag.FlagSet) {
 	fs.BoolVar(&c.EnableGRPCGateway, "enable-grpc-gateway", c.EnableGRPCGateway, "Enable the gRPC gateway, which serves JSON over HTTP under /v3/.")
 	fs.BoolVar(&c.EnablePprof, "enable-pprof", false, "Serve runtime profiles under /debug/pprof/ on the client URLs.")
 	fs.StringVar(&c.Metrics, "metrics", c.Metrics, "Level of detail of the metrics: basic, or extensive to include gRPC histograms.")
-	fs.Var(gates{&f.featureGates}, "feature-gates", "Comma-separated list of etcd feature gates, as NAME=true|false pairs.")
+	fs.Var(featureGatesValue{&f.featureGates}, "feature-gates", "Comma-separated list of etcd feature gates, as NAME=true|false pairs.")
 	fs.StringVar(&f.cors, "cors", "*", "Comma-separated list of origins allowed for CORS (* or empty allows all).")
 	fs.StringVar(&f.hostWhitelist, "host-whitelist", "*", "Comma-separated list of host names accepted in HTTP requests without "+
 		"TLS (* or empty allows all).")
 }
 
 func (f *Flags) registerCluster(fs *pflag.FlagSet) {
-	c := &f.c
+	c := &f.cfg
 	fs.StringVar(&c.InitialCluster, "initial-cluster", "", "Initial cluster members for bootstrapping, as name=URL pairs (default: only this member).")
 	fs.StringVar(&c.InitialClusterState, "initial-cluster-state", c.InitialClusterState, "Initial cluster state: new, or existing to join a running cluster.")
 	fs.StringVar(&c.InitialClusterToken, "initial-cluster-token", c.InitialClusterToken, "Initial cluster token for bootstrapping. Use a "+
@@ -70,7 +70,7 @@ func (f *Flags) registerCluster(fs *pflag.FlagSet) {
 }
 
 func (f *Flags) registerDiscovery(fs *pflag.FlagSet) {
-	d := &f.c.Discovery
+	d := &f.cfg.Discovery
 	s := &d.Spec
 	fs.StringVar(&d.SRV, "discovery-srv", "", "DNS domain whose SRV records list the initial cluster members.")
 	fs.StringVar(&d.SRVName, "discovery-srv-name", "", "Suffix of the service name in DNS SRV discovery.")
@@ -90,7 +90,7 @@ func (f *Flags) registerDiscovery(fs *pflag.FlagSet) {
 }
 
 func (f *Flags) registerRaft(fs *pflag.FlagSet) {
-	c := &f.c
+	c := &f.cfg
 	fs.UintVar(&c.HeartbeatMillis, "heartbeat-interval", c.HeartbeatMillis, "Interval between the leader's heartbeats, in milliseconds.")
 	fs.UintVar(&c.ElectionMillis, "election-timeout", c.ElectionMillis, "Time without a heartbeat after which a member starts an "+
 		"election, in milliseconds.")
@@ -103,7 +103,7 @@ func (f *Flags) registerRaft(fs *pflag.FlagSet) {
 }
 
 func (f *Flags) registerLimits(fs *pflag.FlagSet) {
-	c := &f.c
+	c := &f.cfg
 	fs.Int64Var(&c.QuotaBackendBytes, "quota-backend-bytes", 0, "Storage quota in bytes. Exceeding it raises the NOSPACE alarm, "+
 		"which blocks writes (0 means 2 GiB; negative disables the quota).")
 	fs.UintVar(&c.MaxTxnOps, "max-txn-ops", c.MaxTxnOps, "Maximum number of operations in a transaction.")
@@ -111,7 +111,7 @@ func (f *Flags) registerLimits(fs *pflag.FlagSet) {
 	fs.Uint32Var(&c.MaxConcurrentStreams, "max-concurrent-streams", math.MaxUint32, "Maximum number of concurrent streams per client connection.")
 	fs.Var(Enum(&c.AutoCompactionMode, "periodic", "revision"), "auto-compaction-mode",
 		"How to interpret --auto-compaction-retention: periodic (a duration) or revision (a number of revisions).")
-	fs.StringVar(&c.AutoCompactionSetting, "auto-compaction-retention", c.AutoCompactionSetting, "History retained by auto-compaction: hours or a "+
+	fs.StringVar(&c.AutoCompactionRetention, "auto-compaction-retention", c.AutoCompactionRetention, "History retained by auto-compaction: hours or a "+
 		"duration such as 30m in periodic mode, or a number of revisions in revision mode (0 disables auto-compaction).")
 	fs.DurationVar(&c.WatchProgressInterval, "watch-progress-notify-interval", c.WatchProgressInterval, "Interval between progress notifications to idle watchers.")
 	fs.DurationVar(&c.KeepAliveMinTime, "grpc-keepalive-min-time", c.KeepAliveMinTime, "Minimum interval that a client must wait between keepalive pings.")
@@ -124,7 +124,7 @@ func (f *Flags) registerLimits(fs *pflag.FlagSet) {
 }
 
 func (f *Flags) registerChecks(fs *pflag.FlagSet) {
-	c := &f.c
+	c := &f.cfg
 	fs.DurationVar(&c.CorruptCheckTime, "corrupt-check-time", 0, "Interval between corruption checks, which compare the members' data (0 disables them).")
 	fs.DurationVar(&c.CompactHashCheckTime, "compact-hash-check-time", c.CompactHashCheckTime, "Interval between comparisons of the members' "+
 		"compaction hashes. Requires the CompactHashCheck feature gate.")
@@ -133,7 +133,7 @@ func (f *Flags) registerChecks(fs *pflag.FlagSet) {
 }
 
 func (f *Flags) registerTLS(fs *pflag.FlagSet) {
-	c := &f.c
+	c := &f.cfg
 	client, peer := &c.ClientTLS, &c.PeerTLS
 	fs.StringVar(&client.CertFile, "cert-file", "", "Path to the TLS certificate for the client URLs.")
 	fs.StringVar(&client.KeyFile, "key-file", "", "Path to the private key for --cert-file.")
@@ -165,16 +165,16 @@ func (f *Flags) registerTLS(fs *pflag.FlagSet) {
 	fs.StringVar(&c.TLSMaxVersion, "tls-max-version", "", "Maximum TLS version: TLS1.2 or TLS1.3 (default: Go's default).")
 	// In etcd, these settings exist only in the config file.
 	fs.StringVar(&f.clientCNs, clientCNsFlag, "", "Accept only client certificates with one of these common names.")
-	fs.BoolVar(&client.SkipClientSANVerify, clientSkipFlag, false, "Skip checking that a client's certificate matches the address it connects from.")
+	fs.BoolVar(&client.SkipClientSANVerify, clientSkipSANFlag, false, "Skip checking that a client's certificate matches the address it connects from.")
 }
 
 const (
-	clientCNsFlag  = "client-cert-allowed-cn"
-	clientSkipFlag = "client-skip-client-san-verification"
+	clientCNsFlag     = "client-cert-allowed-cn"
+	clientSkipSANFlag = "client-skip-client-san-verification"
 )
 
 func (f *Flags) registerAuth(fs *pflag.FlagSet) {
-	c := &f.c
+	c := &f.cfg
 	fs.StringVar(&c.AuthToken, "auth-token", c.AuthToken, "Authentication token type: simple, or "+
 		"jwt,pub-key=FILE,priv-key=FILE,sign-method=METHOD,ttl=DURATION.")
 	fs.UintVar(&c.AuthTokenTTLSeconds, "auth-token-ttl", c.AuthTokenTTLSeconds, "Time after which an unused simple token expires, in seconds.")
@@ -193,7 +193,7 @@ func (f *Flags) registerLog(fs *pflag.FlagSet) {
 }
 
 func (f *Flags) registerRocksDB(fs *pflag.FlagSet) {
-	o := &f.c.RocksDB
+	o := &f.cfg.RocksDB
 	fs.Int64Var(&o.BlockCacheBytes, "rocksdb-block-cache-bytes", o.BlockCacheBytes, "Size of the RocksDB block cache, in bytes.")
 	fs.Int64Var(&o.WriteBufferBytes, "rocksdb-write-buffer-bytes", o.WriteBufferBytes, "Size of each RocksDB write buffer (memtable), in bytes.")
 	fs.IntVar(&o.MaxWriteBufferNumber, "rocksdb-max-write-buffer-number", o.MaxWriteBufferNumber, "Maximum number of write buffers per column family.")

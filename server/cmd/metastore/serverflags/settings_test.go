@@ -46,14 +46,14 @@ func buildLog(t *testing.T, args []string, file string) string {
 }
 
 // Enum flags accept the spellings that MetaStoreCluster uses.
-func TestWordsOfAClusterObject(t *testing.T) {
+func TestEnumSpellingsFromCRD(t *testing.T) {
 	c, err := build(t, []string{"--storage-engine=Memory", "--auto-compaction-mode=Revision", "--rocksdb-compression=ZSTD"}, "")
 	if err != nil || c.StorageEngine != config.EngineMemory || c.AutoCompactionMode != "revision" || c.RocksDB.Compression != rocksdb.ZSTD {
 		t.Errorf("engine %q, compaction %q, compression %q, %v", c.StorageEngine, c.AutoCompactionMode, c.RocksDB.Compression, err)
 	}
 	f, fs := newFlags()
-	if err := fs.Parse([]string{"--storage-engine=RocksDB"}); err != nil || f.c.StorageEngine != config.EngineRocksDB {
-		t.Errorf("engine %q, %v", f.c.StorageEngine, err)
+	if err := fs.Parse([]string{"--storage-engine=RocksDB"}); err != nil || f.cfg.StorageEngine != config.EngineRocksDB {
+		t.Errorf("engine %q, %v", f.cfg.StorageEngine, err)
 	}
 	if c, err := build(t, nil, "storage-engine: Memory\n"); err != nil || c.StorageEngine != config.EngineMemory {
 		t.Errorf("from a file: engine %q, %v", c.StorageEngine, err)
@@ -61,7 +61,7 @@ func TestWordsOfAClusterObject(t *testing.T) {
 }
 
 // A binary without RocksDB logs a warning, unless the memory engine was requested explicitly.
-func TestMemoryEngineByDefaultIsTold(t *testing.T) {
+func TestMemoryFallbackIsLogged(t *testing.T) {
 	const told = "built without RocksDB"
 	if log := buildLog(t, nil, ""); strings.Contains(log, told) == rocksdb.Built {
 		t.Errorf("RocksDB is built in: %v; the log is %s", rocksdb.Built, log)
@@ -85,7 +85,7 @@ func TestWALDirIsAnError(t *testing.T) {
 
 // A config file overrides etcd's flags, and the log lists the ignored ones. It does not override MetaStore's
 // own flags.
-func TestFlagsBesideAConfigFile(t *testing.T) {
+func TestFlagsWithConfigFile(t *testing.T) {
 	c, err := build(t, []string{"--storage-engine=memory", "--force-new-cluster-once=word"}, "name: a\n")
 	if err != nil || c.ForceNewClusterOnce != "word" {
 		t.Errorf("the word is %q, %v", c.ForceNewClusterOnce, err)
@@ -93,9 +93,9 @@ func TestFlagsBesideAConfigFile(t *testing.T) {
 	etcd := etcdFlags()
 	_, fs := newFlags()
 	fs.VisitAll(func(fl *pflag.Flag) {
-		inFile := []string{clientCNsFlag, clientSkipFlag} // etcd has these only as config file keys
+		inFile := []string{clientCNsFlag, clientSkipSANFlag} // etcd has these only as config file keys
 		ofEtcd := etcd.Lookup(fl.Name) != nil || fl.Hidden || slices.Contains(inFile, fl.Name)
-		if own(fl.Name) == ofEtcd {
+		if isMetaStoreFlag(fl.Name) == ofEtcd {
 			t.Errorf("--%s is etcd's: %v", fl.Name, ofEtcd)
 		}
 	})
@@ -105,7 +105,7 @@ func TestFlagsBesideAConfigFile(t *testing.T) {
 	}
 }
 
-func TestFeatureGatesAddUp(t *testing.T) {
+func TestFeatureGatesAccumulate(t *testing.T) {
 	c, err := build(t, []string{"--storage-engine=memory", "--feature-gates=InitialCorruptCheck=true", "--feature-gates=CompactHashCheck=true"}, "")
 	if err != nil || !c.Features.Enabled(config.InitialCorruptCheck) || !c.Features.Enabled(config.CompactHashCheck) {
 		t.Errorf("the gates are %v, %v", c.Features, err)
@@ -132,9 +132,9 @@ func TestFlagsOfEarlierReleases(t *testing.T) {
 	t.Setenv("ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK", "true")
 	t.Setenv("ETCD_EXPERIMENTAL_MAX_LEARNERS", "2")
 	log := buildLog(t, []string{"--storage-engine=memory"}, "")
-	for _, now := range []string{`"now":"ETCD_FEATURE_GATES=InitialCorruptCheck=true"`, `"now":"ETCD_MAX_LEARNERS"`} {
-		if !strings.Contains(log, now) {
-			t.Errorf("%s is missing in %s", now, log)
+	for _, replacement := range []string{`"now":"ETCD_FEATURE_GATES=InitialCorruptCheck=true"`, `"now":"ETCD_MAX_LEARNERS"`} {
+		if !strings.Contains(log, replacement) {
+			t.Errorf("%s is missing in %s", replacement, log)
 		}
 	}
 }

@@ -6,8 +6,8 @@ package admission
 type Decider struct {
 	// voters is the largest reported number of voters, including this member. initialVoters is the number in
 	// the initial cluster configuration.
-	voters, first int
-	answers       map[uint64]Response
+	voters, initialVoters int
+	responses             map[uint64]Response
 }
 
 // Response is what another member reports about the member that awaits admission, and about itself.
@@ -20,9 +20,9 @@ type Response struct {
 	Empty bool
 	// IsLeader is set if the responder is the leader, and has confirmed it with a ReadIndex round that
 	// started after the request.
-	Leads bool
+	IsLeader bool
 	// Legacy is set if the responder runs an older version that reports neither Empty nor IsLeader.
-	Older bool
+	Legacy bool
 	// Voters is the number of voters in the group, or 0 if the responder did not report it.
 	Voters int
 	// Term is the highest term that the responder knows.
@@ -46,52 +46,52 @@ const (
 
 // NewDecider returns a Decider for a member of a group with the given number of voters.
 func NewDecider(voters int) *Decider {
-	return &Decider{voters: voters, first: voters, answers: map[uint64]Response{}}
+	return &Decider{voters: voters, initialVoters: voters, responses: map[uint64]Response{}}
 }
 
 // Record merges a member's response with its earlier ones.
-func (n *Decider) Record(from uint64, a Response) {
-	old := n.answers[from]
-	a.Started = a.Started || old.Started
-	a.Removed = a.Removed || old.Removed
-	a.Empty = a.Empty || old.Empty
-	a.Leads = a.Leads || old.Leads
-	n.answers[from] = a
-	n.voters = max(n.voters, a.Voters)
+func (d *Decider) Record(from uint64, resp Response) {
+	old := d.responses[from]
+	resp.Started = resp.Started || old.Started
+	resp.Removed = resp.Removed || old.Removed
+	resp.Empty = resp.Empty || old.Empty
+	resp.IsLeader = resp.IsLeader || old.IsLeader
+	d.responses[from] = resp
+	d.voters = max(d.voters, resp.Voters)
 }
 
 // Decide returns the decision that the responses so far support.
-func (n *Decider) Decide() Decision {
-	empty, leads, older, started := 0, false, false, false
-	even := n.voters%2 == 0 && n.voters == n.first
-	for _, a := range n.answers {
-		if a.Removed {
+func (d *Decider) Decide() Decision {
+	empty, hasLeader, legacy, started := 0, false, false, false
+	even := d.voters%2 == 0 && d.voters == d.initialVoters
+	for _, resp := range d.responses {
+		if resp.Removed {
 			return Removed
 		}
-		started = started || a.Started
-		leads = leads || a.Leads
-		older = older || a.Older
-		even = even && (a.Voters == 0 || a.Voters == n.voters)
-		if a.Empty {
+		started = started || resp.Started
+		hasLeader = hasLeader || resp.IsLeader
+		legacy = legacy || resp.Legacy
+		even = even && (resp.Voters == 0 || resp.Voters == d.voters)
+		if resp.Empty {
 			empty++
 		}
 	}
 	switch {
 	case started:
 		return DataLost
-	case older:
+	case legacy:
 		// Older versions report nothing else, so apply their rule.
 		return Admitted
-	case empty == len(n.answers) && empty+1 > n.voters/2:
+	case empty == len(d.responses) && empty+1 > d.voters/2:
 		// A new cluster is bootstrapping. This is indistinguishable from a cluster whose only other member
 		// with data is down and never reached the responders. However, if any responder has entries, this
 		// member may have acknowledged them, and it waits for a leader instead.
 		return Admitted
-	case leads:
+	case hasLeader:
 		// The leader's entries are on a majority that excludes this member, and the leader would know of any
 		// entry that this member acknowledged in its term.
 		return Admitted
-	case even && len(n.answers) >= n.voters/2:
+	case even && len(d.responses) >= d.voters/2:
 		// With an even number of voters, any two majorities share two voters, so one voter may safely lose
 		// its state, and without this member's vote there may be no leader. This rule does not apply if the
 		// responses disagree on the number of voters: any of the numbers may be current, and a lagging member
@@ -103,9 +103,9 @@ func (n *Decider) Decide() Decision {
 
 // Term returns the highest term that any responder knows. The admitted member must not vote in this term,
 // because it may have done so before it lost its data.
-func (n *Decider) Term() (term uint64) {
-	for _, a := range n.answers {
-		term = max(term, a.Term)
+func (d *Decider) Term() (term uint64) {
+	for _, resp := range d.responses {
+		term = max(term, resp.Term)
 	}
 	return term
 }

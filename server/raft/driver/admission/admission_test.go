@@ -2,14 +2,14 @@ package admission
 
 import "testing"
 
-func TestNewcomer(t *testing.T) {
+func TestDecide(t *testing.T) {
 	var (
 		empty   = Response{Empty: true}
 		follows = Response{}
-		leads   = Response{Leads: true}
+		leads   = Response{IsLeader: true}
 		started = Response{Started: true}
 		removed = Response{Removed: true}
-		older   = Response{Older: true}
+		older   = Response{Legacy: true}
 	)
 	of := func(a ...Response) []Response { return a }
 	for _, c := range []struct {
@@ -50,11 +50,11 @@ func TestNewcomer(t *testing.T) {
 		{"three members that have become four, which the last one may not know", 3, of(Response{Voters: 4}, Response{Voters: 4}), Undecided},
 		{"alone", 1, nil, Admitted},
 	} {
-		n := NewDecider(c.voters)
+		d := NewDecider(c.voters)
 		for i, a := range c.answers {
-			n.Record(uint64(i+2), a)
+			d.Record(uint64(i+2), a)
 		}
-		if got := n.Decide(); got != c.want {
+		if got := d.Decide(); got != c.want {
 			t.Errorf("%s of %d: %v, not %v", c.name, c.voters, got, c.want)
 		}
 	}
@@ -62,15 +62,15 @@ func TestNewcomer(t *testing.T) {
 
 // A member that was empty when it responded had no entry that the new member could have forgotten, even if it
 // has entries now.
-func TestNewcomerRemembersAnswers(t *testing.T) {
-	n := NewDecider(5)
-	n.Record(2, Response{Empty: true, Term: 1})
-	n.Record(2, Response{Term: 4})
-	if got := n.Decide(); got != Undecided {
+func TestDeciderRemembersResponses(t *testing.T) {
+	d := NewDecider(5)
+	d.Record(2, Response{Empty: true, Term: 1})
+	d.Record(2, Response{Term: 4})
+	if got := d.Decide(); got != Undecided {
 		t.Errorf("one member alone decides: %v", got)
 	}
-	n.Record(3, Response{Empty: true, Term: 3})
-	if got := n.Decide(); got != Admitted || n.Term() != 4 {
-		t.Errorf("%v, term %d", got, n.Term())
+	d.Record(3, Response{Empty: true, Term: 3})
+	if got := d.Decide(); got != Admitted || d.Term() != 4 {
+		t.Errorf("%v, term %d", got, d.Term())
 	}
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // minLearnerProgressPercent is how much of the leader's log a learner must have to be promoted.
-const readyPercent = 90
+const minLearnerProgressPercent = 90
 
 // Voter is the leader's view of a voting member before a membership change.
 type Voter struct {
@@ -42,9 +42,9 @@ func CheckStrictReconfig(kind state.MemberChangeKind, target uint64, voters []Vo
 		if started < quorum(n+1) && (started != 1 || n != 1) {
 			return replica.ErrNotEnoughStarted
 		}
-		return checkGrowth(n, healthy)
+		return checkAddition(n, healthy)
 	case state.AddLearner:
-		return checkGrowth(n, healthy)
+		return checkAddition(n, healthy)
 	case state.Promote:
 		if started+1 < quorum(n+1) { // the learner counts as started
 			return replica.ErrNotEnoughStarted
@@ -58,7 +58,7 @@ func CheckStrictReconfig(kind state.MemberChangeKind, target uint64, voters []Vo
 }
 
 // checkAddition requires that the healthy voters form a quorum even if the new member never starts.
-func checkGrowth(n, healthy int) error {
+func checkAddition(n, healthy int) error {
 	if n > 1 && healthy < quorum(n+1) {
 		return replica.ErrUnhealthy
 	}
@@ -89,7 +89,7 @@ func CheckLearnerReady(s replica.Status, learner uint64) error {
 		return ErrLeadershipLost
 	}
 	match, known := s.Progress[learner]
-	if !known || match*100 < s.Progress[s.ID]*readyPercent {
+	if !known || match*100 < s.Progress[s.ID]*minLearnerProgressPercent {
 		return replica.ErrLearnerNotReady
 	}
 	return nil

@@ -53,7 +53,7 @@ func TestReconfigRules(t *testing.T) {
 }
 
 // Removing a learner or an unknown member does not affect the quorum.
-func TestReconfigOfOthersIsFree(t *testing.T) {
+func TestRemovingNonVoterIsAllowed(t *testing.T) {
 	if err := CheckStrictReconfig(state.Remove, 9, []Voter{{ID: 1, Started: true}}); err != nil {
 		t.Fatal(err)
 	}

@@ -19,29 +19,29 @@ type Syncer struct {
 
 // NextChange returns the next membership change, if there is one. No voter is removed while a learner that
 // may replace it is still catching up.
-func (n Syncer) NextChange() (c state.MemberChange, any bool) {
-	catchesUp := false
-	for _, m := range n.Desired {
+func (s Syncer) NextChange() (c state.MemberChange, found bool) {
+	learnerCatchingUp := false
+	for _, m := range s.Desired {
 		c.Member.ID = m.ID
 		switch {
-		case n.IsLeaving(m.ID):
-		case !Contains(n.Current, m.ID):
+		case s.IsLeaving(m.ID):
+		case !Contains(s.Current, m.ID):
 			c.Kind, c.MaxLearners = state.AddLearner, math.MaxInt32
 			return c, true
-		case m.Learner || !slices.Contains(n.Current.Learners, m.ID):
-		case n.IsCaughtUp(m.ID):
+		case m.Learner || !slices.Contains(s.Current.Learners, m.ID):
+		case s.IsCaughtUp(m.ID):
 			c.Kind = state.Promote
 			return c, true
-		case n.IsAlive(m.ID):
-			catchesUp = true
+		case s.IsAlive(m.ID):
+			learnerCatchingUp = true
 		}
 	}
-	leaving := n.Current.Learners
-	if !catchesUp && len(n.Current.Voters) > 1 {
-		leaving = slices.Concat(leaving, n.Current.Voters)
+	leaving := s.Current.Learners
+	if !learnerCatchingUp && len(s.Current.Voters) > 1 {
+		leaving = slices.Concat(leaving, s.Current.Voters)
 	}
 	for _, id := range leaving {
-		if n.IsLeaving(id) {
+		if s.IsLeaving(id) {
 			return Removal(id), true
 		}
 	}

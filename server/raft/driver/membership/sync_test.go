@@ -8,7 +8,7 @@ import (
 )
 
 // A group follows a membership change without needlessly risking its quorum.
-func TestNewMembersOfAGroup(t *testing.T) {
+func TestSyncerNextChange(t *testing.T) {
 	const old, newcomer = 3, 4
 	voters := []state.Member{{ID: 1}, {ID: 2}, {ID: old}, {ID: newcomer}}
 	for name, c := range map[string]struct {

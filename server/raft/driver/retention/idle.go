@@ -12,38 +12,38 @@ const (
 )
 
 // idleDetector detects that a member has applied little recently.
-type quiet struct {
-	is bool
+type idleDetector struct {
+	isIdle bool
 	// bytes is the size of the entries that were applied after since.
 	since time.Time
 	bytes int64
 }
 
-func (q *quiet) tick(now time.Time) {
+func (q *idleDetector) tick(now time.Time) {
 	if q.bytes >= IdleBytes || q.since.IsZero() {
 		q.since, q.bytes = now, 0
 	}
-	q.is = now.Sub(q.since) >= IdleInterval
+	q.isIdle = now.Sub(q.since) >= IdleInterval
 }
 
 // Tick updates the idle state, and reports whether a flush may be due because the member is idle. It is
 // called on every Raft tick.
-func (u *Tracker) Tick(now time.Time) bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.quiet.tick(now)
-	return u.dueWhenQuiet()
+func (tr *Tracker) Tick(now time.Time) bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	tr.idle.tick(now)
+	return tr.isIdleFlushDue()
 }
 
 // isIdleFlushDue reports whether the member is idle and has applied enough for an early flush. The caller
 // must hold mu.
-func (u *Tracker) dueWhenQuiet() bool {
-	return u.quiet.is && u.unflushedBytes >= max(u.Limits.FlushBytes/IdleFlushDivisor, IdleBytes)
+func (tr *Tracker) isIdleFlushDue() bool {
+	return tr.idle.isIdle && tr.unflushedBytes >= max(tr.Limits.FlushBytes/IdleFlushDivisor, IdleBytes)
 }
 
 // IsIdle reports whether the member was idle at the last Tick.
-func (u *Tracker) IsIdle() bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.quiet.is
+func (tr *Tracker) IsIdle() bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return tr.idle.isIdle
 }

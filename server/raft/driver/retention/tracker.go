@@ -40,39 +40,39 @@ type Tracker struct {
 	appliedIndex, flushedIndex uint64
 	// unflushedBytes is the approximate size of the entries between flushedIndex and appliedIndex.
 	unflushedBytes int64
-	quiet          quiet
+	idle           idleDetector
 	// flushDone is closed after the next flush and log truncation. It is nil while there is no waiter.
-	flushed chan struct{}
+	flushDone chan struct{}
 	// transfers holds the last snapshot transfer to each member.
 	transfers map[uint64]transfer
 	// retaining is set while the log retains extra entries for snapshot transfers.
-	keepsMore bool
+	retaining bool
 }
 
 // Init initializes the Tracker for a state machine that is durable up to the index applied.
-func (u *Tracker) Init(applied uint64, limits Limits) {
+func (tr *Tracker) Init(applied uint64, limits Limits) {
 	limits.setDefaults()
-	u.Limits = limits
-	u.Wake = make(chan struct{}, 1)
-	u.transfers = map[uint64]transfer{}
-	u.appliedIndex = applied
-	u.flushedIndex = u.appliedIndex
+	tr.Limits = limits
+	tr.Wake = make(chan struct{}, 1)
+	tr.transfers = map[uint64]transfer{}
+	tr.appliedIndex = applied
+	tr.flushedIndex = tr.appliedIndex
 }
 
 // RecordApplied records that the entries up to index were applied, and signals Wake if a flush may be due. It
 // returns the size of the entries.
-func (u *Tracker) RecordApplied(index uint64, entries []*raftpb.Entry, flushEntries uint64) (bytes int64) {
+func (tr *Tracker) RecordApplied(index uint64, entries []*raftpb.Entry, flushEntries uint64) (bytes int64) {
 	for _, e := range entries {
 		bytes += int64(len(e.GetData()))
 	}
-	u.mu.Lock()
-	u.appliedIndex = index
-	u.unflushedBytes += bytes
-	u.quiet.bytes += bytes
-	due := u.due(flushEntries)
-	u.mu.Unlock()
+	tr.mu.Lock()
+	tr.appliedIndex = index
+	tr.unflushedBytes += bytes
+	tr.idle.bytes += bytes
+	due := tr.isFlushDue(flushEntries)
+	tr.mu.Unlock()
 	if due {
-		u.wakeFlusher()
+		tr.wakeFlusher()
 	}
 	return bytes
 }
@@ -90,102 +90,102 @@ type FlushState struct {
 }
 
 // FlushState returns the current FlushState. flushEntries is the number of entries that makes a flush due.
-func (u *Tracker) FlushState(flushEntries uint64) FlushState {
-	u.mu.Lock()
-	defer u.mu.Unlock()
+func (tr *Tracker) FlushState(flushEntries uint64) FlushState {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
 	return FlushState{
-		FlushedIndex: u.flushedIndex, UnflushedBytes: u.unflushedBytes, MaxUnflushedBytes: u.maxUnflushedBytes(),
-		Due: u.due(flushEntries), DueWhenIdle: u.dueWhenQuiet(), HasWaiter: u.flushed != nil,
+		FlushedIndex: tr.flushedIndex, UnflushedBytes: tr.unflushedBytes, MaxUnflushedBytes: tr.maxUnflushedBytes(),
+		Due: tr.isFlushDue(flushEntries), DueWhenIdle: tr.isIdleFlushDue(), HasWaiter: tr.flushDone != nil,
 	}
 }
 
 // isFlushDue reports whether enough was applied for a regular flush. The caller must hold mu.
-func (u *Tracker) due(flushEntries uint64) bool {
-	return u.appliedIndex-u.flushedIndex >= flushEntries || u.unflushedBytes >= u.Limits.FlushBytes
+func (tr *Tracker) isFlushDue(flushEntries uint64) bool {
+	return tr.appliedIndex-tr.flushedIndex >= flushEntries || tr.unflushedBytes >= tr.Limits.FlushBytes
 }
 
 // WaitForFlush returns nil if apply may continue. If too much is unflushed, it returns a channel that is
 // closed after the next flush.
-func (u *Tracker) WaitForFlush() <-chan struct{} {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if limit := u.maxUnflushedBytes(); limit == 0 || u.unflushedBytes < limit {
+func (tr *Tracker) WaitForFlush() <-chan struct{} {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	if limit := tr.maxUnflushedBytes(); limit == 0 || tr.unflushedBytes < limit {
 		return nil
 	}
-	if u.flushed == nil {
-		u.flushed = make(chan struct{})
-		u.wakeFlusher() // the flush goroutine may have just found that there is no waiter
+	if tr.flushDone == nil {
+		tr.flushDone = make(chan struct{})
+		tr.wakeFlusher() // the flush goroutine may have just found that there is no waiter
 	}
-	return u.flushed
+	return tr.flushDone
 }
 
 // maxUnflushedBytes returns Limits.MaxUnflushedBytes, or half of it while the log also retains entries for
 // snapshot transfers. The caller must hold mu.
-func (u *Tracker) maxUnflushedBytes() int64 {
-	if u.keepsMore {
-		return u.Limits.MaxUnflushedBytes / 2
+func (tr *Tracker) maxUnflushedBytes() int64 {
+	if tr.retaining {
+		return tr.Limits.MaxUnflushedBytes / 2
 	}
-	return u.Limits.MaxUnflushedBytes
+	return tr.Limits.MaxUnflushedBytes
 }
 
 // HasFlushWaiter reports whether apply is waiting for a flush.
-func (u *Tracker) HasFlushWaiter() bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.flushed != nil
+func (tr *Tracker) HasFlushWaiter() bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return tr.flushDone != nil
 }
 
 // RecordFlush records a completed flush and releases a waiting apply. durable is the index that is now
 // durable, and coveredBytes is the size that was unflushed when the flush started.
-func (u *Tracker) RecordFlush(durable uint64, coveredBytes int64) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.flushedIndex = max(u.flushedIndex, durable)
-	u.unflushedBytes = max(0, u.unflushedBytes-coveredBytes)
-	if u.flushed != nil {
-		close(u.flushed)
-		u.flushed = nil
+func (tr *Tracker) RecordFlush(durable uint64, coveredBytes int64) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	tr.flushedIndex = max(tr.flushedIndex, durable)
+	tr.unflushedBytes = max(0, tr.unflushedBytes-coveredBytes)
+	if tr.flushDone != nil {
+		close(tr.flushDone)
+		tr.flushDone = nil
 	}
 }
 
 // RecordSnapshotInstalled records that a snapshot at index has replaced the state machine.
-func (u *Tracker) RecordSnapshotInstalled(index uint64) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.appliedIndex, u.flushedIndex, u.unflushedBytes = index, index, 0
+func (tr *Tracker) RecordSnapshotInstalled(index uint64) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	tr.appliedIndex, tr.flushedIndex, tr.unflushedBytes = index, index, 0
 }
 
 // AppliedIndex returns the last index that was recorded as applied.
-func (u *Tracker) AppliedIndex() uint64 {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.appliedIndex
+func (tr *Tracker) AppliedIndex() uint64 {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return tr.appliedIndex
 }
 
 // FlushedIndex returns the highest index that is known to be durable in the engine.
-func (u *Tracker) FlushedIndex() uint64 {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.flushedIndex
+func (tr *Tracker) FlushedIndex() uint64 {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return tr.flushedIndex
 }
 
 // While apply waits for a flush, the log may grow by another 1/backlogDivisor of MaxUnflushedBytes. A normal
 // flush completes within that margin.
-const backlogShare = 4
+const backlogDivisor = 4
 
 // BacklogLimit returns the applied index and the maximum size of the committed entries that may be queued
 // after it: the unused part of MaxUnflushedBytes, plus a margin. isLimited is false if there is no limit.
-func (u *Tracker) BacklogLimit() (applied uint64, mostBytes int64, isLimited bool) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	limit := u.maxUnflushedBytes()
-	return u.appliedIndex, max(limit-u.unflushedBytes, 0) + limit/backlogShare, limit > 0
+func (tr *Tracker) BacklogLimit() (applied uint64, maxBytes int64, isLimited bool) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	limit := tr.maxUnflushedBytes()
+	return tr.appliedIndex, max(limit-tr.unflushedBytes, 0) + limit/backlogDivisor, limit > 0
 }
 
 // wakeFlusher signals Wake without blocking.
-func (u *Tracker) wakeFlusher() {
+func (tr *Tracker) wakeFlusher() {
 	select {
-	case u.Wake <- struct{}{}:
+	case tr.Wake <- struct{}{}:
 	default: // a signal is already pending
 	}
 }

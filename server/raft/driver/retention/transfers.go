@@ -8,13 +8,13 @@ import (
 const (
 	// A failed snapshot is retried after MinRetryDelay. Each further failure doubles the delay, up to
 	// retryDurationFactor times the duration of the last attempt, and at most maxRetryDelay.
-	MinRetryDelay = time.Second
-	retryRest     = 10
-	maxRetry      = 5 * time.Minute
+	MinRetryDelay       = time.Second
+	retryDurationFactor = 10
+	maxRetryDelay       = 5 * time.Minute
 	// maxDisconnectedDuration is how long entries are retained for a member that disconnected before it had
 	// caught up. A member with a large database may need minutes to start. The WAL's share of the volume
 	// still limits the log in the meantime.
-	awayTime = 15 * time.Minute
+	maxDisconnectedDuration = 15 * time.Minute
 )
 
 // transfer is the last snapshot sent to a member that has not caught up since. The log retains the entries
@@ -27,97 +27,97 @@ type transfer struct {
 	// dropped is set if the entries that the member needs next were truncated for lack of space.
 	dropped bool
 	// disconnectedSince is when the member was first seen disconnected, or zero while it is connected.
-	awaySince time.Time
+	disconnectedSince time.Time
 	// failures counts the consecutive snapshots that failed or did not let the member catch up. No snapshot
 	// is sent before retryAt.
 	failures int
-	retry    time.Time
-	took     time.Duration
+	retryAt  time.Time
+	duration time.Duration
 	// requested is set if Raft has requested another snapshot during the backoff, and is waiting for its
 	// outcome.
-	asked bool
+	requested bool
 }
 
 type transferState uint8
 
 const (
 	transferFailed transferState = iota
-	transferRuns
+	transferRunning
 	transferDone
 )
 
 // MaySendSnapshot reports whether a snapshot may be sent now to the member with the given match index. If
 // not, Raft must be notified later: when the running transfer finishes, or when DueRetries returns the
 // member.
-func (u *Tracker) MaySendSnapshot(id, match uint64, now time.Time) bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	t, known := u.transfers[id]
+func (tr *Tracker) MaySendSnapshot(id, match uint64, now time.Time) bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	t, known := tr.transfers[id]
 	switch {
 	case !known:
 		return true
-	case t.state == transferRuns:
+	case t.state == transferRunning:
 		return false
 	case t.state == transferDone && !t.dropped && match > t.index:
-		delete(u.transfers, id) // the last snapshot succeeded, and the member has fallen behind again
+		delete(tr.transfers, id) // the last snapshot succeeded, and the member has fallen behind again
 		return true
 	case t.state == transferDone:
 		t.fail(now)
-	case now.Sub(t.retry) > maxRetry:
+	case now.Sub(t.retryAt) > maxRetryDelay:
 		t.failures = 0 // these failures are too old to count
 	}
-	t.asked = now.Before(t.retry)
-	u.transfers[id] = t
-	return !t.asked
+	t.requested = now.Before(t.retryAt)
+	tr.transfers[id] = t
+	return !t.requested
 }
 
 // fail records an unsuccessful snapshot, and returns the delay before the next one.
-func (t *transfer) fail(now time.Time) (pause time.Duration) {
-	pause = min(MinRetryDelay<<min(t.failures, 20), max(MinRetryDelay, retryRest*t.took), maxRetry)
-	t.state, t.retry = transferFailed, now.Add(pause)
+func (t *transfer) fail(now time.Time) (delay time.Duration) {
+	delay = min(MinRetryDelay<<min(t.failures, 20), max(MinRetryDelay, retryDurationFactor*t.duration), maxRetryDelay)
+	t.state, t.retryAt = transferFailed, now.Add(delay)
 	t.failures++
-	return pause
+	return delay
 }
 
 // BeginTransfer records that a snapshot at or after the applied index is about to be sent to a member.
-func (u *Tracker) BeginTransfer(id uint64) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.transfers[id] = transfer{state: transferRuns, index: u.appliedIndex, failures: u.transfers[id].failures}
+func (tr *Tracker) BeginTransfer(id uint64) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	tr.transfers[id] = transfer{state: transferRunning, index: tr.appliedIndex, failures: tr.transfers[id].failures}
 }
 
 // RetainAfter also retains the entries after index for a member that is being sent a snapshot.
-func (u *Tracker) RetainAfter(id, index uint64) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	t := u.transfers[id]
+func (tr *Tracker) RetainAfter(id, index uint64) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	t := tr.transfers[id]
 	t.index = min(t.index, index)
-	u.transfers[id] = t
+	tr.transfers[id] = t
 }
 
 // EndTransfer records the outcome of a snapshot transfer. After a failure, it returns the delay before the
 // next attempt.
-func (u *Tracker) EndTransfer(id uint64, err error, now time.Time, took time.Duration) (pause time.Duration) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	t := u.transfers[id]
-	t.took = took
+func (tr *Tracker) EndTransfer(id uint64, err error, now time.Time, took time.Duration) (delay time.Duration) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	t := tr.transfers[id]
+	t.duration = took
 	if t.state = transferDone; err != nil {
-		pause = t.fail(now)
+		delay = t.fail(now)
 	}
-	u.transfers[id] = t
-	return pause
+	tr.transfers[id] = t
+	return delay
 }
 
 // DueRetries returns the members whose backoff has elapsed, and for which Raft is waiting to retry a
 // snapshot.
-func (u *Tracker) DueRetries(now time.Time) (ids []uint64) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for id, t := range u.transfers {
-		if t.asked && !now.Before(t.retry) {
-			t.asked = false
-			u.transfers[id] = t
+func (tr *Tracker) DueRetries(now time.Time) (ids []uint64) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	for id, t := range tr.transfers {
+		if t.requested && !now.Before(t.retryAt) {
+			t.requested = false
+			tr.transfers[id] = t
 			ids = append(ids, id)
 		}
 	}
@@ -127,10 +127,10 @@ func (u *Tracker) DueRetries(now time.Time) (ids []uint64) {
 
 // CoveredIndex returns the last index that a member does not need from the log, either because it is at most
 // match or because a snapshot covers it.
-func (u *Tracker) CoveredIndex(id, match uint64) uint64 {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if t := u.transfers[id]; t.state != transferFailed {
+func (tr *Tracker) CoveredIndex(id, match uint64) uint64 {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	if t := tr.transfers[id]; t.state != transferFailed {
 		return max(t.index, match)
 	}
 	return match
@@ -140,85 +140,85 @@ func (u *Tracker) CoveredIndex(id, match uint64) uint64 {
 // whether there is space to retain the entries after an index; if not, they are given up, and dropped lists
 // the members that will need another snapshot. A transfer is forgotten once isCaughtUp returns true for the
 // member's match index.
-func (u *Tracker) FirstNeededIndex(keepFrom uint64, progress map[uint64]uint64, keepsUp, fits func(index uint64) bool) (needed uint64, dropped []uint64) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
+func (tr *Tracker) FirstNeededIndex(keepFrom uint64, progress map[uint64]uint64, isCaughtUp, fits func(index uint64) bool) (needed uint64, dropped []uint64) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
 	needed = keepFrom
-	for id, t := range u.transfers {
+	for id, t := range tr.transfers {
 		match, known := progress[id] // unknown if this member is no longer the leader
-		if t.state == transferDone && (!known || keepsUp(match)) {
-			delete(u.transfers, id)
+		if t.state == transferDone && (!known || isCaughtUp(match)) {
+			delete(tr.transfers, id)
 			continue
 		}
 		if t.state == transferFailed || t.dropped {
 			continue
 		}
-		if has := max(t.index, match); has+1 < needed {
-			if fits(has) {
-				needed = has + 1
+		if covered := max(t.index, match); covered+1 < needed {
+			if fits(covered) {
+				needed = covered + 1
 				continue
 			}
 			t.dropped = true
-			u.transfers[id] = t
+			tr.transfers[id] = t
 			dropped = append(dropped, id)
 		}
 	}
-	u.keepsMore = needed < keepFrom
+	tr.retaining = needed < keepFrom
 	slices.Sort(dropped)
 	return needed, dropped
 }
 
 // ExpireDisconnected forgets the transfers to members that have been disconnected for too long after
 // receiving their snapshot.
-func (u *Tracker) ExpireDisconnected(connected func(id uint64) bool, now time.Time) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for id, t := range u.transfers {
+func (tr *Tracker) ExpireDisconnected(connected func(id uint64) bool, now time.Time) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	for id, t := range tr.transfers {
 		switch {
 		case t.state != transferDone:
 			continue
 		case connected(id):
-			t.awaySince = time.Time{}
-		case t.awaySince.IsZero():
-			t.awaySince = now
-		case now.Sub(t.awaySince) > awayTime:
-			delete(u.transfers, id)
+			t.disconnectedSince = time.Time{}
+		case t.disconnectedSince.IsZero():
+			t.disconnectedSince = now
+		case now.Sub(t.disconnectedSince) > maxDisconnectedDuration:
+			delete(tr.transfers, id)
 			continue
 		}
-		u.transfers[id] = t
+		tr.transfers[id] = t
 	}
 }
 
 // RetainsForTransfers reports whether the log retains extra entries for snapshot transfers.
-func (u *Tracker) RetainsForTransfers() bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.keepsMore
+func (tr *Tracker) RetainsForTransfers() bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return tr.retaining
 }
 
 // DropRetained records that the entries retained for snapshot transfers are being truncated.
-func (u *Tracker) DropRetained() {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.keepsMore = false
-	for id, t := range u.transfers {
+func (tr *Tracker) DropRetained() {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	tr.retaining = false
+	for id, t := range tr.transfers {
 		t.dropped = true
-		u.transfers[id] = t
+		tr.transfers[id] = t
 	}
 }
 
 // ClearTransfers forgets all transfers, so that no entries are retained for them.
-func (u *Tracker) ClearTransfers() {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	clear(u.transfers)
+func (tr *Tracker) ClearTransfers() {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	clear(tr.transfers)
 }
 
 // TransferStatus returns the number of consecutive failed snapshots for a member, and whether the entries
 // that follow its last snapshot were dropped.
-func (u *Tracker) TransferStatus(id uint64) (failures int, dropped bool) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	t := u.transfers[id]
+func (tr *Tracker) TransferStatus(id uint64) (failures int, dropped bool) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	t := tr.transfers[id]
 	return t.failures, t.dropped
 }

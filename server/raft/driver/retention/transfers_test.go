@@ -9,45 +9,45 @@ import (
 
 // The log retains the entries after a snapshot that is being sent. Afterwards it retains those that the
 // follower has not stored yet, until the follower has caught up or the transfer has failed.
-func TestLogWaitsForSnapshots(t *testing.T) {
-	var u Tracker
-	u.Init(1, Limits{})
+func TestEntriesAreRetainedForSnapshots(t *testing.T) {
+	var tr Tracker
+	tr.Init(1, Limits{})
 	now, oldest := time.Now(), uint64(0)
 	step := func(what string, keepFrom, want uint64, progress map[uint64]uint64, wantDropped ...uint64) {
 		t.Helper()
-		got, dropped := u.FirstNeededIndex(keepFrom, progress,
-			func(match uint64) bool { return match+10 >= u.appliedIndex },
+		got, dropped := tr.FirstNeededIndex(keepFrom, progress,
+			func(match uint64) bool { return match+10 >= tr.appliedIndex },
 			func(index uint64) bool { return index >= oldest })
 		if got != want || !slices.Equal(dropped, wantDropped) {
 			t.Errorf("%s: entries from %d on are kept, want %d; dropped for %v, want %v", what, got, want, dropped, wantDropped)
 		}
 	}
 	step("no snapshot", 50, 50, nil)
-	u.RecordApplied(100, nil, 0)
-	u.BeginTransfer(2)
-	u.RecordApplied(300, nil, 0)
+	tr.RecordApplied(100, nil, 0)
+	tr.BeginTransfer(2)
+	tr.RecordApplied(300, nil, 0)
 	step("before it", 50, 50, map[uint64]uint64{2: 3})
 	step("on its way", 200, 101, map[uint64]uint64{2: 3})
-	u.RetainAfter(2, 98)
+	tr.RetainAfter(2, 98)
 	step("raft has seen an older state", 200, 99, map[uint64]uint64{2: 3})
-	u.BeginTransfer(3)
-	u.EndTransfer(2, nil, now, time.Minute)
+	tr.BeginTransfer(3)
+	tr.EndTransfer(2, nil, now, time.Minute)
 	step("sent, and another later one", 280, 101, map[uint64]uint64{2: 100, 3: 3})
 	step("catching up", 280, 251, map[uint64]uint64{2: 250, 3: 3})
 	step("caught up", 280, 280, map[uint64]uint64{2: 290, 3: 3})
-	u.RecordApplied(500, nil, 0)
+	tr.RecordApplied(500, nil, 0)
 	step("caught up for good", 480, 301, map[uint64]uint64{2: 290, 3: 3})
-	u.EndTransfer(3, errors.New("lost"), now, time.Minute)
+	tr.EndTransfer(3, errors.New("lost"), now, time.Minute)
 	step("lost", 480, 480, map[uint64]uint64{2: 490, 3: 3})
-	u.BeginTransfer(3)
-	u.EndTransfer(3, nil, now, time.Minute)
-	u.RecordApplied(900, nil, 0)
+	tr.BeginTransfer(3)
+	tr.EndTransfer(3, nil, now, time.Minute)
+	tr.RecordApplied(900, nil, 0)
 	step("another member leads", 880, 880, nil)
 
-	u.BeginTransfer(2)
-	u.RecordApplied(1000, nil, 0)
-	u.BeginTransfer(3)
-	u.RecordApplied(2000, nil, 0)
+	tr.BeginTransfer(2)
+	tr.RecordApplied(1000, nil, 0)
+	tr.BeginTransfer(3)
+	tr.RecordApplied(2000, nil, 0)
 	oldest = 950
 	step("no room for both", 1900, 1001, map[uint64]uint64{2: 3, 3: 3}, 2)
 	oldest = 1950
@@ -56,84 +56,84 @@ func TestLogWaitsForSnapshots(t *testing.T) {
 }
 
 // Entries are retained for a member that disconnects after its snapshot, but not forever.
-func TestLogForgetsMembersThatStayAway(t *testing.T) {
-	var u Tracker
-	u.Init(1, Limits{})
+func TestExpireDisconnected(t *testing.T) {
+	var tr Tracker
+	tr.Init(1, Limits{})
 	now, there := time.Now(), true
-	u.BeginTransfer(2)
+	tr.BeginTransfer(2)
 	look := func(after time.Duration) bool {
 		now = now.Add(after)
-		u.ExpireDisconnected(func(uint64) bool { return there }, now)
-		_, waits := u.transfers[2]
+		tr.ExpireDisconnected(func(uint64) bool { return there }, now)
+		_, waits := tr.transfers[2]
 		return waits
 	}
-	u.EndTransfer(2, nil, now, time.Minute)
-	if !look(2 * awayTime) {
+	tr.EndTransfer(2, nil, now, time.Minute)
+	if !look(2 * maxDisconnectedDuration) {
 		t.Error("a member that is there is forgotten")
 	}
 	there = false
-	if !look(2*awayTime) || !look(10*time.Minute) { // as long as a startup may take
+	if !look(2*maxDisconnectedDuration) || !look(10*time.Minute) { // as long as a startup may take
 		t.Error("a member that has just gone is forgotten")
 	}
 	there = true
 	look(0)
 	there = false
-	if first, second := look(awayTime), look(awayTime); !first || !second || look(1) {
+	if first, second := look(maxDisconnectedDuration), look(maxDisconnectedDuration); !first || !second || look(1) {
 		t.Error("the time away does not count from when the member was last there")
 	}
 }
 
 // A failed snapshot is retried with a backoff that grows up to a limit. Other members are not delayed.
-func TestPausesBetweenSnapshotsInVain(t *testing.T) {
-	var u Tracker
-	u.Init(1, Limits{})
+func TestSnapshotBackoff(t *testing.T) {
+	var tr Tracker
+	tr.Init(1, Limits{})
 	now, full := time.Now(), errors.New("full")
-	var pause time.Duration
-	for want := MinRetryDelay; pause < maxRetry; want *= 2 {
-		if !u.MaySendSnapshot(2, 0, now) {
+	var delay time.Duration
+	for want := MinRetryDelay; delay < maxRetryDelay; want *= 2 {
+		if !tr.MaySendSnapshot(2, 0, now) {
 			t.Fatal("no snapshot after the pause")
 		}
-		u.BeginTransfer(2)
-		if u.MaySendSnapshot(2, 0, now) || len(u.DueRetries(now)) != 0 {
+		tr.BeginTransfer(2)
+		if tr.MaySendSnapshot(2, 0, now) || len(tr.DueRetries(now)) != 0 {
 			t.Fatal("two snapshots at a time")
 		}
-		if pause = u.EndTransfer(2, full, now, time.Minute); pause != min(want, maxRetry) {
-			t.Fatalf("a pause of %s, want %s", pause, min(want, maxRetry))
+		if delay = tr.EndTransfer(2, full, now, time.Minute); delay != min(want, maxRetryDelay) {
+			t.Fatalf("a pause of %s, want %s", delay, min(want, maxRetryDelay))
 		}
-		if u.MaySendSnapshot(2, 0, now) || !u.MaySendSnapshot(3, 0, now) {
+		if tr.MaySendSnapshot(2, 0, now) || !tr.MaySendSnapshot(3, 0, now) {
 			t.Fatal("the pause is not for that member alone")
 		}
-		if ids := u.DueRetries(now.Add(pause - 1)); len(ids) != 0 {
+		if ids := tr.DueRetries(now.Add(delay - 1)); len(ids) != 0 {
 			t.Fatal("the pause ends too early")
 		}
-		now = now.Add(pause)
-		if ids := u.DueRetries(now); !slices.Equal(ids, []uint64{2}) || len(u.DueRetries(now)) != 0 {
+		now = now.Add(delay)
+		if ids := tr.DueRetries(now); !slices.Equal(ids, []uint64{2}) || len(tr.DueRetries(now)) != 0 {
 			t.Fatalf("after the pause raft may try %v", ids)
 		}
 	}
 
 	// A snapshot that arrives but does not let the member catch up also counts as a failure.
-	u.BeginTransfer(2)
-	u.EndTransfer(2, nil, now, time.Minute)
-	u.transfers[2] = transfer{state: transferDone, index: 5, dropped: true}
-	if u.MaySendSnapshot(2, 9, now) {
+	tr.BeginTransfer(2)
+	tr.EndTransfer(2, nil, now, time.Minute)
+	tr.transfers[2] = transfer{state: transferDone, index: 5, dropped: true}
+	if tr.MaySendSnapshot(2, 9, now) {
 		t.Error("no pause after a snapshot whose next entries were dropped")
 	}
-	u.transfers[2] = transfer{state: transferDone, index: 5, failures: 7}
-	if !u.MaySendSnapshot(2, 9, now) {
+	tr.transfers[2] = transfer{state: transferDone, index: 5, failures: 7}
+	if !tr.MaySendSnapshot(2, 9, now) {
 		t.Error("a pause after a snapshot that has helped")
 	}
-	u.BeginTransfer(2)
-	if pause := u.EndTransfer(2, full, now, time.Minute); pause != MinRetryDelay {
-		t.Errorf("after a snapshot that has helped, the first pause is %s", pause)
+	tr.BeginTransfer(2)
+	if delay := tr.EndTransfer(2, full, now, time.Minute); delay != MinRetryDelay {
+		t.Errorf("after a snapshot that has helped, the first pause is %s", delay)
 	}
 
 	// After a short attempt, the backoff stays short.
 	for range 10 {
-		u.BeginTransfer(3)
-		pause = u.EndTransfer(3, full, now, 2*time.Second)
+		tr.BeginTransfer(3)
+		delay = tr.EndTransfer(3, full, now, 2*time.Second)
 	}
-	if pause != retryRest*2*time.Second {
-		t.Errorf("the pause grows to %s after tries of two seconds", pause)
+	if delay != retryDurationFactor*2*time.Second {
+		t.Errorf("the pause grows to %s after tries of two seconds", delay)
 	}
 }

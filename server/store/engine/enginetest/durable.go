@@ -21,7 +21,7 @@ func testFlushAndReopen(t *testing.T, o engine.Opener) {
 	for round := range 3 {
 		e := openDir(t, o, dir)
 		for s := range want {
-			if got := scanned(t, e, engine.Space(s), nil, nil); fmt.Sprint(got) != fmt.Sprint(want[s]) {
+			if got := scanRows(t, e, engine.Space(s), nil, nil); fmt.Sprint(got) != fmt.Sprint(want[s]) {
 				t.Fatalf("round %d, space %d: got %d rows, want %d", round, s, len(got), len(want[s]))
 			}
 		}
@@ -38,7 +38,7 @@ func testFlushAndReopen(t *testing.T, o engine.Opener) {
 			b.Delete(meta, fmt.Appendf(nil, "%d", round-1))
 		})
 		for s := range want {
-			want[s] = scanned(t, e, engine.Space(s), nil, nil)
+			want[s] = scanRows(t, e, engine.Space(s), nil, nil)
 		}
 		e.flush()
 		e.close()
@@ -52,7 +52,7 @@ func testReopenWithoutFlush(t *testing.T, o engine.Opener) {
 	b := engine.NewBatch()
 	for i := range uint64(batches) {
 		b.Reset()
-		generation(b, i+1)
+		addGeneration(b, i+1)
 		if err := e.Apply(b); err != nil {
 			t.Fatal(err)
 		}
@@ -180,7 +180,7 @@ func writeUntilKilled(t *testing.T, o engine.Opener, dir string) {
 	b := engine.NewBatch()
 	for i := state + 1; ; i++ {
 		b.Reset()
-		generation(b, i)
+		addGeneration(b, i)
 		if err := e.Apply(b); err != nil {
 			t.Fatal(err)
 		}

@@ -12,7 +12,7 @@ import (
 )
 
 // subtest is one named conformance test.
-type check struct {
+type subtest struct {
 	name string
 	run  func(t *testing.T, o engine.Opener)
 }
@@ -21,7 +21,7 @@ type check struct {
 // has its own directory. Run must be called from a top-level test, because the crash test re-executes the
 // test binary to run only that test.
 func Run(t *testing.T, open func(t *testing.T) engine.Opener) {
-	run(t, open, append([]check{
+	run(t, open, append([]subtest{
 		{"EmptyEngine", testEmpty},
 		{"PutOverwriteDelete", testPutOverwriteDelete},
 		{"OrderWithinABatch", testOrderWithinABatch},
@@ -37,7 +37,7 @@ func Run(t *testing.T, open func(t *testing.T) engine.Opener) {
 		{"GetMany", testGetMany},
 		{"GetManyInOrder", testGetManyInOrder},
 		{"GetManyLarge", testGetManyLarge},
-		{"ValuesMayBeKept", testValuesMayBeKept},
+		{"ValuesMayBeKept", testValuesMayBeRetained},
 		{"UnknownSpace", testUnknownSpace},
 		{"SnapshotIsFrozen", testSnapshotIsFrozen},
 		{"CloseDuringASlowScan", testCloseDuringASlowScan},
@@ -54,7 +54,7 @@ func RunDurability(t *testing.T, open func(t *testing.T) engine.Opener) {
 	run(t, open, durability)
 }
 
-var durability = []check{
+var durability = []subtest{
 	{"Load", testLoad},
 	{"LoadOfNothing", testLoadOfNothing},
 	{"LoadFails", testLoadFails},
@@ -68,13 +68,13 @@ var durability = []check{
 // RunSoak runs the long variants of the crash test and the model test. Like Run, it must be called
 // from a top-level test.
 func RunSoak(t *testing.T, open func(t *testing.T) engine.Opener) {
-	run(t, open, []check{
+	run(t, open, []subtest{
 		{"KilledWhileWriting", func(t *testing.T, o engine.Opener) { testKilledWhileWriting(t, o, 2, 9, 17, 30) }},
 		{"Model", func(t *testing.T, o engine.Opener) { testModel(t, o, 1500) }},
 	})
 }
 
-func run(t *testing.T, open func(t *testing.T) engine.Opener, checks []check) {
+func run(t *testing.T, open func(t *testing.T) engine.Opener, checks []subtest) {
 	if dir := os.Getenv(crashDirEnv); dir != "" {
 		writeUntilKilled(t, open(t), dir)
 		return
@@ -158,7 +158,7 @@ func (e *testEngine) snapshot() engine.Snapshot {
 }
 
 // scanRows returns the rows in a range as quoted "key=value" strings.
-func scanned(t *testing.T, r engine.Reader, s engine.Space, from, to []byte) []string {
+func scanRows(t *testing.T, r engine.Reader, s engine.Space, from, to []byte) []string {
 	t.Helper()
 	var rows []string
 	err := r.Scan(s, from, to, func(key, value []byte) (bool, error) {
@@ -186,7 +186,7 @@ func wantScan(t *testing.T, r engine.Reader, s engine.Space, from, to []byte, ro
 		key, value, _ := bytes.Cut([]byte(row), []byte("="))
 		want[i] = formatRow(key, value)
 	}
-	got := scanned(t, r, s, from, to)
+	got := scanRows(t, r, s, from, to)
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("scan space %d from %q to %q: got %v, want %v", s, from, to, got, want)
 	}

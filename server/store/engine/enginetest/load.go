@@ -73,7 +73,7 @@ func testLoad(t *testing.T, o engine.Opener) {
 	if err := e.Defragment(0); err != nil {
 		t.Fatal(err)
 	}
-	if got := scanned(t, e, revisions, nil, nil); len(got) != 10+1 {
+	if got := scanRows(t, e, revisions, nil, nil); len(got) != 10+1 {
 		t.Errorf("after changes: %d rows: %q", len(got), got)
 	}
 	wantGet(t, e, revisions, "row-0000031", "new")

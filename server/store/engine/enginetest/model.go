@@ -191,7 +191,7 @@ func (r *modelRun) read(e engine.Reader, want model) {
 	if r.rand.IntN(5) == 0 {
 		to = nil
 	}
-	r.compare(s, scanned(r.t, e, s, from, to), want.scan(s, from, to))
+	r.compare(s, scanRows(r.t, e, s, from, to), want.scan(s, from, to))
 	keys, values := make([][]byte, 5), make([][]byte, 5)
 	for i := range keys {
 		keys[i] = r.key(s)
@@ -201,9 +201,9 @@ func (r *modelRun) read(e engine.Reader, want model) {
 	}
 	for i, k := range keys {
 		v, ok, err := e.Get(s, k)
-		w, there := want[s][string(k)]
-		if err != nil || ok != there || string(v) != w || (values[i] != nil) != there || string(values[i]) != w {
-			r.t.Errorf("get %q: got %q, %v, %v; get many: %q; want %q, %v", k, v, ok, err, values[i], w, there)
+		w, exists := want[s][string(k)]
+		if err != nil || ok != exists || string(v) != w || (values[i] != nil) != exists || string(values[i]) != w {
+			r.t.Errorf("get %q: got %q, %v, %v; get many: %q; want %q, %v", k, v, ok, err, values[i], w, exists)
 		}
 	}
 }
@@ -212,7 +212,7 @@ func (r *modelRun) read(e engine.Reader, want model) {
 func (r *modelRun) check(e engine.Reader, want model) {
 	r.t.Helper()
 	for s := range engine.Space(engine.SpaceCount) {
-		r.compare(s, scanned(r.t, e, s, nil, nil), want.scan(s, nil, nil))
+		r.compare(s, scanRows(r.t, e, s, nil, nil), want.scan(s, nil, nil))
 	}
 }
 

@@ -175,16 +175,16 @@ func testBinaryKeys(t *testing.T, o engine.Opener) {
 	})
 	check := func(e *testEngine) {
 		t.Helper()
-		if got := scanned(t, e, revisions, nil, nil); !slices.Equal(got, want) {
+		if got := scanRows(t, e, revisions, nil, nil); !slices.Equal(got, want) {
 			t.Errorf("got rows %v, want %v", got, want)
 		}
 		for i, k := range keys {
 			wantGet(t, e, revisions, k, values[i%len(values)])
 			from := engine.PrefixEnd([]byte(k))
-			if got := scanned(t, e, revisions, []byte(k), append([]byte(k), 0)); len(got) != 1 || got[0] != want[i] {
+			if got := scanRows(t, e, revisions, []byte(k), append([]byte(k), 0)); len(got) != 1 || got[0] != want[i] {
 				t.Errorf("scan of the key %q alone: got %v, want %s", k, got, want[i])
 			}
-			if from != nil && len(scanned(t, e, revisions, []byte(k), from)) == 0 {
+			if from != nil && len(scanRows(t, e, revisions, []byte(k), from)) == 0 {
 				t.Errorf("scan of the prefix %q found nothing", k)
 			}
 		}
@@ -196,7 +196,7 @@ func testBinaryKeys(t *testing.T, o engine.Opener) {
 	e.apply(func(b *engine.Batch) { b.DeleteRange(revisions, []byte("\x80"), nil) })
 	i := slices.Index(keys, "a\x00")
 	want = slices.Delete(slices.Clone(want[:slices.Index(keys, "\x80")]), i, i+1)
-	if got := scanned(t, e, revisions, nil, nil); !slices.Equal(got, want) {
+	if got := scanRows(t, e, revisions, nil, nil); !slices.Equal(got, want) {
 		t.Errorf("after deletes: got rows %v, want %v", got, want)
 	}
 }
@@ -348,13 +348,13 @@ func testGetMany(t *testing.T, o engine.Opener) {
 			t.Fatalf("%s: get many: %v", name, err)
 		}
 		for i, k := range keys {
-			want, there := "", string(k) == "empty"
+			want, exists := "", string(k) == "empty"
 			if len(k) == 4 {
 				var n int
 				_, _ = fmt.Sscanf(string(k), "%d", &n)
-				want, there = fmt.Sprintf("v%d", n), true
+				want, exists = fmt.Sprintf("v%d", n), true
 			}
-			if got := values[i]; string(got) != want || (got != nil) != there {
+			if got := values[i]; string(got) != want || (got != nil) != exists {
 				t.Errorf("%s: key %q: got %q (nil: %v), want %q", name, k, got, got == nil, want)
 			}
 		}
@@ -397,7 +397,7 @@ func testGetManyInOrder(t *testing.T, o engine.Opener) {
 				t.Fatalf("step %d: %v", step, err)
 			}
 			for n, i := 0, 0; i < 2*rows+2*step; n, i = n+1, i+step {
-				if there := i%2 == 0 && i < 2*rows && !deleted(i/2); there != (values[n] != nil) || there && !bytes.Equal(values[n], value(i/2)) {
+				if exists := i%2 == 0 && i < 2*rows && !deleted(i/2); exists != (values[n] != nil) || exists && !bytes.Equal(values[n], value(i/2)) {
 					t.Fatalf("step %d: key %d: got %d bytes (nil: %v)", step, i, len(values[n]), values[n] == nil)
 				}
 			}
@@ -413,11 +413,11 @@ func testGetManyInOrder(t *testing.T, o engine.Opener) {
 // both for adjacent keys and for keys that are too far apart for an iterator.
 func testGetManyLarge(t *testing.T, o engine.Opener) {
 	for _, valueBytes := range []int{32 << 10, 128 << 10} {
-		testGetManyOf(t, o, 50<<20/valueBytes, valueBytes)
+		testGetManyWithValueSize(t, o, 50<<20/valueBytes, valueBytes)
 	}
 }
 
-func testGetManyOf(t *testing.T, o engine.Opener, rows, valueBytes int) {
+func testGetManyWithValueSize(t *testing.T, o engine.Opener, rows, valueBytes int) {
 	t.Helper()
 	e := openNew(t, o)
 	for i := range rows {
@@ -433,7 +433,7 @@ func testGetManyOf(t *testing.T, o engine.Opener, rows, valueBytes int) {
 		keys[i] = fmt.Appendf(nil, "%04d", i)
 	}
 	n, err := e.GetMany(revisions, keys, values, nil)
-	if err != nil || !e.InMemory() && n*valueBytes > 4*engine.ManyBytes {
+	if err != nil || !e.InMemory() && n*valueBytes > 4*engine.MaxGetManyBytes {
 		t.Errorf("one call has looked up %d values of %d bytes, %v", n, valueBytes, err)
 	}
 	if err := getAll(e, revisions, keys, values, nil); err != nil {
@@ -446,7 +446,7 @@ func testGetManyOf(t *testing.T, o engine.Opener, rows, valueBytes int) {
 	}
 }
 
-func testValuesMayBeKept(t *testing.T, o engine.Opener) {
+func testValuesMayBeRetained(t *testing.T, o engine.Opener) {
 	e := openNew(t, o)
 	value := bytes.Repeat([]byte("a"), 1000)
 	e.apply(func(b *engine.Batch) { b.Put(meta, []byte("k"), value) })

@@ -104,7 +104,7 @@ func writeGenerations(e *testEngine, stop <-chan struct{}, done *atomic.Uint64) 
 		default:
 		}
 		b.Reset()
-		generation(b, i)
+		addGeneration(b, i)
 		if err := e.Apply(b); err != nil {
 			return err
 		}
@@ -118,7 +118,7 @@ const (
 )
 
 // addGeneration adds the operations that turn state i-1 into state i to b.
-func generation(b *engine.Batch, i uint64) {
+func addGeneration(b *engine.Batch, i uint64) {
 	number := binary.BigEndian.AppendUint64(nil, i)
 	for row := range generationRows {
 		b.Put(meta, []byte{byte(row)}, number)

@@ -25,11 +25,11 @@ func testScanStep(t *testing.T, o engine.Opener) {
 			b.Put(revisions, []byte(key(i)), []byte("v"))
 		}
 	})
-	kept, err := e.Snapshot() // pins the deleted rows
+	pinned, err := e.Snapshot() // pins the deleted rows
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer kept.Close()
+	defer pinned.Close()
 	var want []string
 	e.apply(func(b *engine.Batch) {
 		for i := range rows {
@@ -77,7 +77,7 @@ func testScanStep(t *testing.T, o engine.Opener) {
 	}
 	e.apply(func(b *engine.Batch) {
 		for i := range 3 {
-			b.Put(meta, []byte{byte(i)}, make([]byte, engine.StepBytes))
+			b.Put(meta, []byte{byte(i)}, make([]byte, engine.MaxScanStepBytes))
 		}
 	})
 	large := 0

@@ -22,7 +22,7 @@ func (f slowFS) Create(name string) (disk.File, error) {
 
 // While a snapshot file is being written, deleted rows stay in memory. Defragment waits for the flush and
 // then frees them.
-func TestDefragmentAwaitsADump(t *testing.T) {
+func TestDefragmentWaitsForFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // synctest.Wait returns when the dump waits for its file
 		f := slowFS{disk.OS(), make(chan struct{})}
 		e, err := Opener{FS: f}.Open(filepath.Join(t.TempDir(), "engine"))

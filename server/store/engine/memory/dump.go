@@ -40,8 +40,8 @@ import (
 // payload. sum is the CRC32C of all block crcs, which detects a missing or misplaced block.
 // Nothing follows the trailer.
 const (
-	dumpMagic   = "MSMEMDMP"
-	dumpVersion = 1
+	fileMagic   = "MSMEMDMP"
+	fileVersion = 1
 
 	headerBytes      = 16
 	blockHeaderBytes = 16
@@ -59,8 +59,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // appendHeader appends a file header.
 func appendHeader(dst []byte) []byte {
 	start := len(dst)
-	dst = append(dst, dumpMagic...)
-	dst = binary.LittleEndian.AppendUint32(dst, dumpVersion)
+	dst = append(dst, fileMagic...)
+	dst = binary.LittleEndian.AppendUint32(dst, fileVersion)
 	return binary.LittleEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
 }
 
@@ -84,19 +84,19 @@ type decoder struct {
 	rows              uint64
 	space             engine.Space
 	// lastKey is the previous key in the current space, or nil before the first.
-	last    []byte
+	lastKey []byte
 	payload []byte
 }
 
 // fileRow is one row of a snapshot file. key and value are valid only during the callback.
-type dumpRow struct {
+type fileRow struct {
 	space      engine.Space
 	key, value []byte
 }
 
 // decodeFile verifies a snapshot file of the given size and calls fn for each row in order. Corruption errors
 // wrap engine.ErrCorrupt and include the offset.
-func decodeDump(r io.Reader, size int64, fn func(dumpRow)) error {
+func decodeFile(r io.Reader, size int64, fn func(fileRow)) error {
 	d := &decoder{r: r, remaining: size}
 	if err := d.header(); err != nil {
 		return err
@@ -108,18 +108,18 @@ func decodeDump(r io.Reader, size int64, fn func(dumpRow)) error {
 	}
 }
 
-func corrupt(offset int64, format string, args ...any) error {
+func corruptionError(offset int64, format string, args ...any) error {
 	return fmt.Errorf("offset %d: %s: %w", offset, fmt.Sprintf(format, args...), engine.ErrCorrupt)
 }
 
 // read fills buf from the file.
 func (d *decoder) read(buf []byte, what string) error {
 	if int64(len(buf)) > d.remaining {
-		return corrupt(d.offset, "unexpected end of file in a %s", what)
+		return corruptionError(d.offset, "unexpected end of file in a %s", what)
 	}
 	if _, err := io.ReadFull(d.r, buf); err != nil {
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-			return corrupt(d.offset, "unexpected end of file in a %s", what)
+			return corruptionError(d.offset, "unexpected end of file in a %s", what)
 		}
 		return fmt.Errorf("read a %s at offset %d: %w", what, d.offset, err)
 	}
@@ -133,19 +133,19 @@ func (d *decoder) header() error {
 	if err := d.read(h[:], "file header"); err != nil {
 		return err
 	}
-	if string(h[:8]) != dumpMagic {
-		return corrupt(0, "not a memory-engine snapshot file")
+	if string(h[:8]) != fileMagic {
+		return corruptionError(0, "not a memory-engine snapshot file")
 	}
 	if crc32.Checksum(h[:12], castagnoli) != binary.LittleEndian.Uint32(h[12:]) {
-		return corrupt(0, "the file header does not match its checksum")
+		return corruptionError(0, "the file header does not match its checksum")
 	}
-	if v := binary.LittleEndian.Uint32(h[8:]); v != dumpVersion {
-		return fmt.Errorf("the snapshot file has format version %d, but this binary supports only version %d", v, dumpVersion)
+	if v := binary.LittleEndian.Uint32(h[8:]); v != fileVersion {
+		return fmt.Errorf("the snapshot file has format version %d, but this binary supports only version %d", v, fileVersion)
 	}
 	return nil
 }
 
-func (d *decoder) block(fn func(dumpRow)) (done bool, err error) {
+func (d *decoder) block(fn func(fileRow)) (done bool, err error) {
 	start := d.offset
 	var h [blockHeaderBytes]byte
 	if err := d.read(h[:], "block header"); err != nil {
@@ -153,7 +153,7 @@ func (d *decoder) block(fn func(dumpRow)) (done bool, err error) {
 	}
 	size := binary.LittleEndian.Uint32(h[4:])
 	if int64(size) > d.remaining {
-		return false, corrupt(start, "a block has a size of %d bytes, but only %d bytes remain", size, d.remaining)
+		return false, corruptionError(start, "a block has a size of %d bytes, but only %d bytes remain", size, d.remaining)
 	}
 	d.payload = slices.Grow(d.payload[:0], int(size))[:size]
 	if err := d.read(d.payload, "block"); err != nil {
@@ -161,7 +161,7 @@ func (d *decoder) block(fn func(dumpRow)) (done bool, err error) {
 	}
 	crc := binary.LittleEndian.Uint32(h[12:])
 	if blockCRC(h[:], d.payload) != crc {
-		return false, corrupt(start, "a block does not match its checksum")
+		return false, corruptionError(start, "a block does not match its checksum")
 	}
 	rows := binary.LittleEndian.Uint32(h[8:])
 	switch h[0] {
@@ -171,35 +171,35 @@ func (d *decoder) block(fn func(dumpRow)) (done bool, err error) {
 	case kindTrailer:
 		return true, d.trailer(start)
 	}
-	return false, corrupt(start, "unknown block kind %d", h[0])
+	return false, corruptionError(start, "unknown block kind %d", h[0])
 }
 
-func (d *decoder) rowsBlock(start int64, s engine.Space, rows uint32, fn func(dumpRow)) error {
+func (d *decoder) rowsBlock(start int64, s engine.Space, rows uint32, fn func(fileRow)) error {
 	if s >= engine.SpaceCount || s < d.space {
-		return corrupt(start, "invalid space %d after space %d", s, d.space)
+		return corruptionError(start, "invalid space %d after space %d", s, d.space)
 	}
 	if s != d.space {
-		d.space, d.last = s, nil
+		d.space, d.lastKey = s, nil
 	}
 	rest := d.payload
 	for range rows {
 		key, value, n := cutRow(rest)
 		at := start + blockHeaderBytes + int64(len(d.payload)-len(rest))
 		if n == 0 || n != rowLen(len(key), len(value)) {
-			return corrupt(at, "a row does not fit in its block")
+			return corruptionError(at, "a row does not fit in its block")
 		}
-		if d.last != nil && string(key) <= string(d.last) {
-			return corrupt(at, "keys are not in ascending order")
+		if d.lastKey != nil && string(key) <= string(d.lastKey) {
+			return corruptionError(at, "keys are not in ascending order")
 		}
-		fn(dumpRow{s, key, value})
-		d.last = append(d.last[:0], key...)
-		if d.last == nil {
-			d.last = []byte{}
+		fn(fileRow{s, key, value})
+		d.lastKey = append(d.lastKey[:0], key...)
+		if d.lastKey == nil {
+			d.lastKey = []byte{}
 		}
 		rest = rest[n:]
 	}
 	if len(rest) != 0 {
-		return corrupt(start, "%d unexpected bytes follow the last row of a block", len(rest))
+		return corruptionError(start, "%d unexpected bytes follow the last row of a block", len(rest))
 	}
 	d.rows += uint64(rows)
 	return nil
@@ -241,16 +241,16 @@ func uvarintLen(n int) int { return max(1, (bits.Len(uint(n))+6)/7) }
 
 func (d *decoder) trailer(start int64) error {
 	if len(d.payload) != trailerBytes {
-		return corrupt(start, "the trailer has %d bytes, want %d", len(d.payload), trailerBytes)
+		return corruptionError(start, "the trailer has %d bytes, want %d", len(d.payload), trailerBytes)
 	}
 	if n := binary.LittleEndian.Uint64(d.payload); n != d.rows {
-		return corrupt(start, "the trailer counts %d rows, but the file holds %d", n, d.rows)
+		return corruptionError(start, "the trailer counts %d rows, but the file holds %d", n, d.rows)
 	}
 	if binary.LittleEndian.Uint32(d.payload[8:]) != d.sum {
-		return corrupt(start, "the blocks do not match the checksum of the trailer")
+		return corruptionError(start, "the blocks do not match the checksum of the trailer")
 	}
 	if d.remaining != 0 {
-		return corrupt(d.offset, "%d unexpected bytes follow the trailer", d.remaining)
+		return corruptionError(d.offset, "%d unexpected bytes follow the trailer", d.remaining)
 	}
 	return nil
 }

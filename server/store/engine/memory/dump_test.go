@@ -32,10 +32,10 @@ func writeDump(t testing.TB, rows, valueBytes int) (dir, file string) {
 	if err := errors.Join(e.Flush(), e.Close()); err != nil {
 		t.Fatal(err)
 	}
-	return dir, filepath.Join(dir, dumpName)
+	return dir, filepath.Join(dir, fileName)
 }
 
-func TestEveryFlippedBitOfADumpIsFound(t *testing.T) {
+func TestSnapshotFileDetectsEveryBitFlip(t *testing.T) {
 	dir, file := writeDump(t, 2, 50)
 	good, err := os.ReadFile(file)
 	if err != nil {
@@ -52,7 +52,7 @@ func TestEveryFlippedBitOfADumpIsFound(t *testing.T) {
 	checkCorrupt(t, dir, file, append(bytes.Clone(good), 0), "a byte behind the end")
 }
 
-func TestForeignBlocksOfADumpAreFound(t *testing.T) {
+func TestSnapshotFileDetectsMisplacedBlocks(t *testing.T) {
 	dir, file := writeDump(t, 600, 1000)
 	good, err := os.ReadFile(file)
 	if err != nil {
@@ -100,7 +100,7 @@ func checkCorrupt(t *testing.T, dir, file string, content []byte, what string) {
 	}
 }
 
-func TestNewerDumpIsRefusedAsSuch(t *testing.T) {
+func TestNewerSnapshotFileIsNotReportedAsCorrupt(t *testing.T) {
 	dir, file := writeDump(t, 1, 10)
 	content, err := os.ReadFile(file)
 	if err != nil {
@@ -117,7 +117,7 @@ func TestNewerDumpIsRefusedAsSuch(t *testing.T) {
 }
 
 func newerHeader() []byte {
-	h := binary.LittleEndian.AppendUint32([]byte(dumpMagic), dumpVersion+1)
+	h := binary.LittleEndian.AppendUint32([]byte(fileMagic), fileVersion+1)
 	return binary.LittleEndian.AppendUint32(h, crc32.Checksum(h, castagnoli))
 }
 
@@ -129,7 +129,7 @@ func TestVersionOneDumpOpens(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, dumpName), content, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, fileName), content, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	e, err := Opener{}.Open(dir)
@@ -153,7 +153,7 @@ func TestVersionOneDumpOpens(t *testing.T) {
 	if err := errors.Join(e.Flush(), e.Close()); err != nil {
 		t.Fatal(err)
 	}
-	again, err := os.ReadFile(filepath.Join(dir, dumpName))
+	again, err := os.ReadFile(filepath.Join(dir, fileName))
 	if err != nil || !bytes.Equal(again, content) {
 		t.Errorf("the dump written today differs (%v)", err)
 	}
@@ -161,7 +161,7 @@ func TestVersionOneDumpOpens(t *testing.T) {
 
 func TestInterruptedFlushLeavesTheOldDump(t *testing.T) {
 	dir, _ := writeDump(t, 3, 10)
-	part := filepath.Join(dir, partName)
+	part := filepath.Join(dir, tempFileName)
 	if err := os.WriteFile(part, []byte("half a dump"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -246,7 +246,7 @@ func FuzzDump(f *testing.F) {
 	f.Add(good[:headerBytes])
 	f.Add(newerHeader())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		_ = decodeDump(bytes.NewReader(b), int64(len(b)), func(dumpRow) {})
+		_ = decodeFile(bytes.NewReader(b), int64(len(b)), func(fileRow) {})
 	})
 }
 
@@ -263,7 +263,7 @@ func FuzzDumpBlock(f *testing.F) {
 		trailer = binary.LittleEndian.AppendUint32(trailer, addCRC(0, blockSum))
 		file, _ = appendBlock(file, kindTrailer, 0, 0, trailer)
 		last, total := "", 0
-		err := decodeDump(bytes.NewReader(file), int64(len(file)), func(r dumpRow) {
+		err := decodeFile(bytes.NewReader(file), int64(len(file)), func(r fileRow) {
 			if total > 0 && string(r.key) <= last {
 				t.Fatalf("key %q after %q", r.key, last)
 			}
@@ -280,7 +280,7 @@ func FuzzDumpBlock(f *testing.F) {
 }
 
 // The cost of a flush is the size of the last snapshot file, so an engine that only grows is flushed too.
-func TestFlushCostsWhatTheLastDumpHolds(t *testing.T) {
+func TestFlushCostIsLastFileSize(t *testing.T) {
 	dir := t.TempDir()
 	e, err := Opener{}.Open(dir)
 	if err != nil {

@@ -15,51 +15,51 @@ import (
 )
 
 const (
-	dumpName = "dump"
+	fileName = "dump"
 	// tempFileName is the name of a snapshot file while it is being written. A crash may leave it behind.
-	partName = "dump.part"
+	tempFileName = "dump.part"
 
 	// syncChunkBytes is how much is written per fsync. The WAL on the same disk waits for each fsync, so a
 	// single fsync would stall it for the whole file.
-	writeBytes = 1 << 20
+	syncChunkBytes = 1 << 20
 )
 
 // Flush writes a new snapshot file and atomically replaces the old one. It needs memory only for one block
 // and a write buffer.
 func (e *memory) Flush() error {
-	e.dumping.Lock()
-	defer e.dumping.Unlock()
+	e.flushMu.Lock()
+	defer e.flushMu.Unlock()
 	snap, err := e.snapshot()
 	if err != nil {
 		return err
 	}
 	defer snap.release()
-	if err := e.writeDump(snap); err != nil {
+	if err := e.writeSnapshotFile(snap); err != nil {
 		return fmt.Errorf("flush memory engine: %w", err)
 	}
 	e.log.Debug("wrote a memory-engine snapshot", "dir", e.dir)
 	return nil
 }
 
-func (e *memory) writeDump(snap *snapshot) error {
-	part := path.Join(e.dir, partName)
-	f, err := e.fs.Create(part)
+func (e *memory) writeSnapshotFile(snap *snapshot) error {
+	tempPath := path.Join(e.dir, tempFileName)
+	f, err := e.fs.Create(tempPath)
 	if err != nil {
 		return err
 	}
-	w := &dumpWriter{f: f}
+	w := &fileWriter{f: f}
 	if err := errors.Join(w.write(snap), f.Close()); err != nil {
-		return fmt.Errorf("write %s: %w", part, err)
+		return fmt.Errorf("write %s: %w", tempPath, err)
 	}
-	if err := e.fs.Rename(part, path.Join(e.dir, dumpName)); err != nil {
+	if err := e.fs.Rename(tempPath, path.Join(e.dir, fileName)); err != nil {
 		return err
 	}
-	e.dumpBytes.Store(w.offset)
+	e.fileBytes.Store(w.offset)
 	return e.fs.SyncDir(e.dir)
 }
 
 // fileWriter writes a snapshot file sequentially.
-type dumpWriter struct {
+type fileWriter struct {
 	f disk.File
 	// offset is the number of bytes written.
 	offset int64
@@ -67,12 +67,12 @@ type dumpWriter struct {
 	out []byte
 	sum uint32
 	// totalRows is the number of rows in the file. rows and payload belong to the current block.
-	all     uint64
-	rows    uint32
-	payload []byte
+	totalRows uint64
+	rows      uint32
+	payload   []byte
 }
 
-func (w *dumpWriter) write(snap *snapshot) error {
+func (w *fileWriter) write(snap *snapshot) error {
 	w.out = appendHeader(w.out)
 	for s := range engine.Space(engine.SpaceCount) {
 		err := snap.Scan(s, nil, nil, func(key, value []byte) (bool, error) {
@@ -85,13 +85,13 @@ func (w *dumpWriter) write(snap *snapshot) error {
 			return err
 		}
 	}
-	trailer := binary.LittleEndian.AppendUint64(nil, w.all)
+	trailer := binary.LittleEndian.AppendUint64(nil, w.totalRows)
 	trailer = binary.LittleEndian.AppendUint32(trailer, w.sum)
 	w.out, _ = appendBlock(w.out, kindTrailer, 0, 0, trailer)
 	return w.flush()
 }
 
-func (w *dumpWriter) row(s engine.Space, key, value []byte) error {
+func (w *fileWriter) row(s engine.Space, key, value []byte) error {
 	if rowLen := len(key) + len(value); len(w.payload) > 0 && len(w.payload)+rowLen > targetBlockBytes {
 		if err := w.endBlock(s); err != nil {
 			return err
@@ -102,11 +102,11 @@ func (w *dumpWriter) row(s engine.Space, key, value []byte) error {
 		return fmt.Errorf("a row of %d bytes does not fit in a block", len(w.payload))
 	}
 	w.rows++
-	w.all++
+	w.totalRows++
 	return nil
 }
 
-func (w *dumpWriter) endBlock(s engine.Space) error {
+func (w *fileWriter) endBlock(s engine.Space) error {
 	if w.rows == 0 {
 		return nil
 	}
@@ -114,13 +114,13 @@ func (w *dumpWriter) endBlock(s engine.Space) error {
 	w.out, crc = appendBlock(w.out, kindRows, s, w.rows, w.payload)
 	w.sum = addCRC(w.sum, crc)
 	w.rows, w.payload = 0, w.payload[:0]
-	if len(w.out) < writeBytes {
+	if len(w.out) < syncChunkBytes {
 		return nil
 	}
 	return w.flush()
 }
 
-func (w *dumpWriter) flush() error {
+func (w *fileWriter) flush() error {
 	n, err := w.f.WriteAt(w.out, w.offset)
 	w.offset += int64(n)
 	w.out = w.out[:0]
@@ -145,7 +145,7 @@ func (e *memory) load() error {
 	if err := e.prepareDir(); err != nil {
 		return err
 	}
-	name := path.Join(e.dir, dumpName)
+	name := path.Join(e.dir, fileName)
 	f, err := e.fs.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -173,10 +173,10 @@ func (e *memory) prepareDir() error {
 		return err
 	}
 	names, err := e.fs.List(e.dir)
-	if err != nil || !slices.Contains(names, partName) {
+	if err != nil || !slices.Contains(names, tempFileName) {
 		return err
 	}
-	return e.fs.Remove(path.Join(e.dir, partName))
+	return e.fs.Remove(path.Join(e.dir, tempFileName))
 }
 
 func (e *memory) read(f disk.File) error {
@@ -184,10 +184,10 @@ func (e *memory) read(f disk.File) error {
 	if err != nil {
 		return err
 	}
-	e.dumpBytes.Store(size)
+	e.fileBytes.Store(size)
 	w := e.begin()
-	return decodeDump(io.NewSectionReader(f, 0, size), size, func(r dumpRow) {
+	return decodeFile(io.NewSectionReader(f, 0, size), size, func(r fileRow) {
 		s := e.spaces[r.space]
-		s.put(w, s.heap.put(r.key, r.value), r.key, r.value)
+		s.put(w, s.arena.put(r.key, r.value), r.key, r.value)
 	})
 }

@@ -9,17 +9,17 @@ const (
 	// firstChunkBytes is the size of an arena's first chunk. Later chunks double in size, up to chunkBytes.
 	firstChunkBytes, chunkBytes = 4 << 10, 256 << 10
 	// dedicatedChunkBytes is the row size from which a row gets its own chunk.
-	ownChunkBytes = chunkBytes / 8
+	dedicatedChunkBytes = chunkBytes / 8
 	// maxHeaderBytes is the maximum size of a row, excluding its key and value.
 	maxHeaderBytes = 2 * binary.MaxVarintLen64
 )
 
 // location is the position of a row's bytes in an arena.
-type place struct{ chunk, at uint32 }
+type location struct{ chunk, at uint32 }
 
 // allocation is the location and encoded size of a row in an arena.
-type placed struct {
-	place
+type allocation struct {
+	location
 	size int
 }
 
@@ -38,7 +38,7 @@ type placed struct {
 //
 // The writer appends rows concurrently with readers. Readers access only rows that they found in the tree,
 // and the writer holds the engine's lock when it inserts a row there.
-type heap struct {
+type arena struct {
 	// chunks is replaced whenever a chunk is added. Readers may keep using the old slice.
 	chunks atomic.Pointer[[]chunk]
 	// bytes is the total size of all chunks.
@@ -47,23 +47,23 @@ type heap struct {
 	// Only the writer uses the fields below.
 
 	// freeChunks holds the indexes of freed chunks, for reuse.
-	spare []uint32
+	freeChunks []uint32
 	// active is the index of the chunk to which rows are appended.
-	open uint32
+	active uint32
 	// sparse holds the indexes of the chunks to evacuate, without duplicates.
 	sparse []uint32
 	// nextChunk receives the memory for the next chunk from a short-lived goroutine. It is nil while the
 	// arena is small.
-	next chan []byte
+	nextChunk chan []byte
 }
 
 // chunk is a large block of memory for rows.
 type chunk struct {
 	data []byte
 	// main and prefix come from the chunk's first revision key. hasBase is true once there is such a key.
-	main   uint64
-	prefix uint32
-	based  bool
+	main    uint64
+	prefix  uint32
+	hasBase bool
 	// Only the writer uses the fields below. queued is true while the chunk is in arena.sparse. used is the
 	// size of all rows, and live is the size of those that have not been dropped. Invariant: 0 <= live <=
 	// used <= len(data).
@@ -72,51 +72,51 @@ type chunk struct {
 }
 
 const (
-	formWhole = iota
+	formFull = iota
 	formMain
 	formSub
 	formBits = 2
 )
 
-func newHeap() *heap {
-	h := &heap{}
+func newArena() *arena {
+	h := &arena{}
 	h.chunks.Store(&[]chunk{})
 	return h
 }
 
-func (h *heap) chunk(number uint32) *chunk { return &(*h.chunks.Load())[number] }
+func (h *arena) chunk(chunkIndex uint32) *chunk { return &(*h.chunks.Load())[chunkIndex] }
 
 // put appends a row and returns its location.
-func (h *heap) put(key, value []byte) placed {
+func (h *arena) put(key, value []byte) allocation {
 	size := maxHeaderBytes + len(key) + len(value)
-	p := place{chunk: h.open}
-	if size >= ownChunkBytes {
-		p.chunk = h.add(size)
-	} else if len(*h.chunks.Load()) == 0 || size > len(h.chunk(h.open).data)-h.chunk(h.open).used {
-		was := h.open
-		h.open = h.add(max(size, h.nextBytes()))
-		p.chunk = h.open
-		h.check(was) // checkOccupancy skipped this chunk while it was active
+	p := location{chunk: h.active}
+	if size >= dedicatedChunkBytes {
+		p.chunk = h.addChunk(size)
+	} else if len(*h.chunks.Load()) == 0 || size > len(h.chunk(h.active).data)-h.chunk(h.active).used {
+		previous := h.active
+		h.active = h.addChunk(max(size, h.nextChunkBytes()))
+		p.chunk = h.active
+		h.checkOccupancy(previous) // checkOccupancy skipped this chunk while it was active
 	}
 	c := h.chunk(p.chunk)
 	p.at = uint32(c.used)
 	n := len(c.appendRow(c.data[c.used:c.used], key, value))
 	c.used += n
 	c.live += n
-	if h.next == nil && len(c.data) == chunkBytes {
-		h.prepare()
+	if h.nextChunk == nil && len(c.data) == chunkBytes {
+		h.preallocate()
 	}
-	return placed{p, n}
+	return allocation{p, n}
 }
 
 // appendRow appends the encoded row to b.
 func (c *chunk) appendRow(b, key, value []byte) []byte {
-	n, short := parseNumbered(key)
-	if short && !c.based {
-		c.main, c.prefix, c.based = n.main, n.prefix, true
+	n, compact := parseRevisionKey(key)
+	if compact && !c.hasBase {
+		c.main, c.prefix, c.hasBase = n.main, n.prefix, true
 	}
 	delta := zigzag(n.main - c.main)
-	if short = short && n.prefix == c.prefix && delta < 1<<(64-formBits); !short {
+	if compact = compact && n.prefix == c.prefix && delta < 1<<(64-formBits); !compact {
 		b = binary.AppendUvarint(b, uint64(len(key))<<formBits)
 		b = binary.AppendUvarint(b, uint64(len(value)))
 		return append(append(b, key...), value...)
@@ -136,18 +136,18 @@ func unzigzag(z uint64) uint64 { return z>>1 ^ -(z & 1) }
 
 // row returns the key and value at p, and the row's encoded size. The value is never nil. The key may be
 // stored in buf.
-func (h *heap) row(p place, buf *keyBuffer) (key, value []byte, size int) {
+func (h *arena) row(p location, buf *keyBuffer) (key, value []byte, size int) {
 	c := h.chunk(p.chunk)
 	b := c.data[p.at:]
 	head, n := binary.Uvarint(b)
-	if head&(1<<formBits-1) == formWhole {
+	if head&(1<<formBits-1) == formFull {
 		valLen, m := binary.Uvarint(b[n:])
 		k := n + m
 		v := k + int(head>>formBits)
 		size = v + int(valLen)
 		return b[k:v:v], b[v:size:size], size
 	}
-	id := numbered{main: c.main + unzigzag(head>>formBits), prefix: c.prefix}
+	id := revisionKey{main: c.main + unzigzag(head>>formBits), prefix: c.prefix}
 	if head&(1<<formBits-1) == formSub {
 		sub, m := binary.Uvarint(b[n:])
 		id.sub = sub
@@ -160,49 +160,49 @@ func (h *heap) row(p place, buf *keyBuffer) (key, value []byte, size int) {
 }
 
 // nextChunkBytes returns the size of the next chunk.
-func (h *heap) nextBytes() int {
+func (h *arena) nextChunkBytes() int {
 	return int(min(max(h.bytes.Load(), firstChunkBytes), chunkBytes))
 }
 
 // preallocate allocates the next chunk in the background. On a virtual machine, faulting in new memory can
 // take several milliseconds, which would stall all writes.
-func (h *heap) prepare() {
+func (h *arena) preallocate() {
 	next := make(chan []byte, 1)
-	h.next = next
+	h.nextChunk = next
 	go func() { next <- newPages(chunkBytes) }()
 }
 
 func newPages(size int) []byte {
 	b := make([]byte, size)
-	getPages(b)
+	prefault(b)
 	return b
 }
 
 // close waits for the goroutine that preallocate started.
-func (h *heap) close() {
-	if h.next != nil {
-		<-h.next
-		h.next = nil
+func (h *arena) close() {
+	if h.nextChunk != nil {
+		<-h.nextChunk
+		h.nextChunk = nil
 	}
 }
 
-func (h *heap) add(size int) uint32 {
+func (h *arena) addChunk(size int) uint32 {
 	var c chunk
 	switch {
 	case size < chunkBytes:
 		c.data = make([]byte, size)
-	case size == chunkBytes && h.next != nil:
-		c.data, h.next = <-h.next, nil
+	case size == chunkBytes && h.nextChunk != nil:
+		c.data, h.nextChunk = <-h.nextChunk, nil
 	default:
 		c.data = newPages(size)
 	}
 	h.bytes.Add(int64(size))
 	chunks := *h.chunks.Load()
-	if n := len(h.spare); n > 0 {
-		number := h.spare[n-1]
-		h.spare = h.spare[:n-1]
-		chunks[number] = c // no row in the tree refers to it
-		return number
+	if n := len(h.freeChunks); n > 0 {
+		chunkIndex := h.freeChunks[n-1]
+		h.freeChunks = h.freeChunks[:n-1]
+		chunks[chunkIndex] = c // no row in the tree refers to it
+		return chunkIndex
 	}
 	chunks = append(chunks, c)
 	h.chunks.Store(&chunks)
@@ -210,41 +210,41 @@ func (h *heap) add(size int) uint32 {
 }
 
 // drop marks a row of size bytes as garbage.
-func (h *heap) drop(p place, size int) {
+func (h *arena) drop(p location, size int) {
 	h.chunk(p.chunk).live -= size
-	h.check(p.chunk)
+	h.checkOccupancy(p.chunk)
 }
 
 // checkOccupancy frees a chunk that has no live rows, and queues a chunk that is less than half live for
 // evacuation.
-func (h *heap) check(number uint32) {
-	if int(number) >= len(*h.chunks.Load()) {
+func (h *arena) checkOccupancy(chunkIndex uint32) {
+	if int(chunkIndex) >= len(*h.chunks.Load()) {
 		return
 	}
-	c := h.chunk(number)
+	c := h.chunk(chunkIndex)
 	switch {
-	case number == h.open || c.data == nil:
+	case chunkIndex == h.active || c.data == nil:
 	case c.live == 0 && !c.queued:
-		h.free(number)
+		h.free(chunkIndex)
 	case c.live < c.used/2 && !c.queued:
 		c.queued = true
-		h.sparse = append(h.sparse, number)
+		h.sparse = append(h.sparse, chunkIndex)
 	}
 }
 
 // queueFragmentedChunks queues every chunk that is more than one eighth garbage for evacuation.
-func (h *heap) noteGarbage() {
+func (h *arena) queueFragmentedChunks() {
 	for i := range uint32(len(*h.chunks.Load())) {
-		if c := h.chunk(i); i != h.open && !c.queued && c.live < c.used-c.used/8 {
+		if c := h.chunk(i); i != h.active && !c.queued && c.live < c.used-c.used/8 {
 			c.queued = true
 			h.sparse = append(h.sparse, i)
 		}
 	}
 }
 
-func (h *heap) free(number uint32) {
-	c := h.chunk(number)
+func (h *arena) free(chunkIndex uint32) {
+	c := h.chunk(chunkIndex)
 	h.bytes.Add(-int64(len(c.data)))
 	*c = chunk{}
-	h.spare = append(h.spare, number)
+	h.freeChunks = append(h.freeChunks, chunkIndex)
 }

@@ -13,13 +13,13 @@ import (
 )
 
 // checkArena checks that the chunks account for exactly the existing rows.
-func checkHeap(t *testing.T, s *space) {
+func checkArena(t *testing.T, s *space) {
 	t.Helper()
-	chunks := *s.heap.chunks.Load()
+	chunks := *s.arena.chunks.Load()
 	live := make([]int, len(chunks))
 	count := func(r *row) int64 {
 		var buf keyBuffer
-		_, _, size := s.heap.row(r.place, &buf)
+		_, _, size := s.arena.row(r.location, &buf)
 		live[r.chunk] += size
 		return int64(size)
 	}
@@ -31,8 +31,8 @@ func checkHeap(t *testing.T, s *space) {
 			}
 		}
 	}
-	if held != s.heldBytes {
-		t.Errorf("the live rows have %d bytes, counted are %d", held, s.heldBytes)
+	if held != s.arenaBytes {
+		t.Errorf("the live rows have %d bytes, counted are %d", held, s.arenaBytes)
 	}
 	for _, versions := range s.older {
 		for i := range versions {
@@ -46,14 +46,14 @@ func checkHeap(t *testing.T, s *space) {
 			t.Errorf("chunk %d: %d of %d bytes live, %d used; its rows have %d", i, c.live, len(c.data), c.used, live[i])
 		}
 	}
-	if bytes := s.heap.bytes.Load(); all != bytes {
+	if bytes := s.arena.bytes.Load(); all != bytes {
 		t.Errorf("the heap counts %d bytes, has %d", bytes, all)
 	}
 }
 
 // The memory of deleted rows is freed even if neighboring rows stay. Rows that a snapshot or a reader holds
 // do not change.
-func TestHeapEmptiesSparseChunks(t *testing.T) {
+func TestArenaEvacuatesSparseChunks(t *testing.T) {
 	e := openMemory(t)
 	rng := rand.New(rand.NewPCG(1, 2))
 	value := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, 100+i%3000+i%7/6*(40<<10)) }
@@ -88,7 +88,7 @@ func TestHeapEmptiesSparseChunks(t *testing.T) {
 			}
 		})
 		if n%2000 == 0 {
-			checkHeap(t, e.spaces[engine.Revisions])
+			checkArena(t, e.spaces[engine.Revisions])
 		}
 	}
 	for i := range kept {
@@ -97,14 +97,14 @@ func TestHeapEmptiesSparseChunks(t *testing.T) {
 		}
 	}
 	s := e.spaces[engine.Revisions]
-	if bytes, most := s.heap.bytes.Load(), 5*s.liveBytes/2+4*chunkBytes; bytes > most {
+	if bytes, most := s.arena.bytes.Load(), 5*s.liveBytes/2+4*chunkBytes; bytes > most {
 		t.Errorf("%d bytes for %d live ones", bytes, s.liveBytes)
 	}
 	if err := e.Defragment(0); err != nil {
 		t.Fatal(err)
 	}
-	checkHeap(t, s)
-	if bytes, most := s.heap.bytes.Load(), 5*s.liveBytes/4+2*chunkBytes; bytes > most {
+	checkArena(t, s)
+	if bytes, most := s.arena.bytes.Load(), 5*s.liveBytes/4+2*chunkBytes; bytes > most {
 		t.Errorf("%d bytes for %d live ones after a defragmentation", bytes, s.liveBytes)
 	}
 }
@@ -118,11 +118,11 @@ func TestApplyMovesALittleAtATime(t *testing.T) {
 		apply(t, e, func(b *engine.Batch) { b.Put(engine.Revisions, number(i), make([]byte, valueBytes)) })
 	}
 	s := e.spaces[engine.Revisions]
-	places := func() map[place]bool {
-		all := map[place]bool{}
+	places := func() map[location]bool {
+		all := map[location]bool{}
 		for l, _ := s.tree.seek(nil); l != nil; l = l.next {
 			for i := range l.n {
-				all[l.rows[i].place] = true
+				all[l.rows[i].location] = true
 			}
 		}
 		return all
@@ -135,7 +135,7 @@ func TestApplyMovesALittleAtATime(t *testing.T) {
 			}
 		}
 	}
-	for steps := 0; len(s.heap.sparse) > 0 || steps == 0; steps++ {
+	for steps := 0; len(s.arena.sparse) > 0 || steps == 0; steps++ {
 		apply(t, e, garbage)
 		garbage = func(*engine.Batch) {}
 		now, moved := places(), 0
@@ -144,18 +144,18 @@ func TestApplyMovesALittleAtATime(t *testing.T) {
 				moved += valueBytes
 			}
 		}
-		if before = now; moved > moveBytes+2*valueBytes {
+		if before = now; moved > gcMoveBytesPerApply+2*valueBytes {
 			t.Fatalf("step %d moved %d bytes", steps, moved)
 		}
 	}
-	checkHeap(t, s)
+	checkArena(t, s)
 }
 
 // Keys are returned as they were put, although keys of Revisions are stored in fewer
 // bytes.
-func TestHeapKeepsKeys(t *testing.T) {
+func TestArenaRoundTripsKeys(t *testing.T) {
 	numbers := func(prefix uint32, main, sub uint64, end string) []byte {
-		n := numbered{main: main, prefix: prefix, sub: sub << 1}
+		n := revisionKey{main: main, prefix: prefix, sub: sub << 1}
 		return append(n.key(new(keyBuffer)), end...)
 	}
 	const most = math.MaxUint64
@@ -165,14 +165,14 @@ func TestHeapKeepsKeys(t *testing.T) {
 		"far apart":        {numbers(1, 0, 0, ""), numbers(1, most, 0, ""), numbers(1, most/2, 0, ""), numbers(1, most/8, 1, "t"), numbers(1, 1<<60, 0, "")},
 		"two prefixes":     {numbers(1, 5, 0, ""), numbers(2, 5, 0, ""), numbers(1, 6, 0, "")},
 		"large sub":        {numbers(1, 5, 1<<32, ""), numbers(1, 5, 1<<62, "t"), numbers(1, 6, 0, "")},
-		"other keys":       {{}, []byte("a"), numbers(1, 5, 0, "u"), numbers(1, 5, 0, "tt"), numbers(1, 5, 0, "")[:numberedLen-1]},
-		"other separators": {bytes.Repeat([]byte{'t'}, numberedLen), bytes.Repeat([]byte{'t'}, maxNumberedLen), numbers(1, 5, 0, "")},
+		"other keys":       {{}, []byte("a"), numbers(1, 5, 0, "u"), numbers(1, 5, 0, "tt"), numbers(1, 5, 0, "")[:revisionKeyLen-1]},
+		"other separators": {bytes.Repeat([]byte{'t'}, revisionKeyLen), bytes.Repeat([]byte{'t'}, maxRevisionKeyLen), numbers(1, 5, 0, "")},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := newHeap()
-			var places []place
+			h := newArena()
+			var places []location
 			for i, key := range keys {
-				places = append(places, h.put(key, bytes.Repeat([]byte{byte(i)}, i*100)).place)
+				places = append(places, h.put(key, bytes.Repeat([]byte{byte(i)}, i*100)).location)
 			}
 			size := 0
 			for i, p := range places {
@@ -188,20 +188,20 @@ func TestHeapKeepsKeys(t *testing.T) {
 			}
 		})
 	}
-	h := newHeap()
+	h := newArena()
 	for i := range uint64(1000) {
 		h.put(numbers(3, 1<<40+i, 0, ""), []byte("v"))
 	}
-	if used := h.chunk(h.open).used; used > 5*1000 {
+	if used := h.chunk(h.active).used; used > 5*1000 {
 		t.Errorf("1000 rows that count up take %d bytes", used)
 	}
 }
 
 // Readers see only complete rows while Defragment moves rows and a writer adds more.
-func TestDefragmentBesideWritersAndReaders(t *testing.T) {
+func TestDefragmentWithConcurrentWritersAndReaders(t *testing.T) {
 	e := openMemory(t)
 	const rows, rounds = 500, 200
-	key := func(i int) []byte { return numbered{main: uint64(i), prefix: 1}.key(new(keyBuffer)) }
+	key := func(i int) []byte { return revisionKey{main: uint64(i), prefix: 1}.key(new(keyBuffer)) }
 	value := func(i, round int) []byte { return bytes.Repeat([]byte{byte(i), byte(round)}, 200+i) }
 	write := func(round int) {
 		apply(t, e, func(b *engine.Batch) {
@@ -236,7 +236,7 @@ func TestDefragmentBesideWritersAndReaders(t *testing.T) {
 	}
 	done.Store(true)
 	others.Wait()
-	checkHeap(t, e.spaces[engine.Revisions])
+	checkArena(t, e.spaces[engine.Revisions])
 }
 
 // A batch that names an unknown space leaves nothing behind.
@@ -251,7 +251,7 @@ func TestRefusedBatchTakesNoMemory(t *testing.T) {
 		t.Fatal("a batch for an unknown space was applied")
 	}
 	for _, s := range e.spaces {
-		checkHeap(t, s)
+		checkArena(t, s)
 	}
 	if size := e.Size(0); size.UsedBytes != 0 {
 		t.Errorf("the size is %+v", size)

@@ -57,9 +57,9 @@ type memory struct {
 
 	// flushMu makes Flush and Defragment mutually exclusive, because the snapshot that Flush takes retains
 	// deleted rows that Defragment should free.
-	dumping sync.Mutex
+	flushMu sync.Mutex
 	// writeMu is held by Apply and Defragment, which modify rows.
-	writing sync.Mutex
+	writeMu sync.Mutex
 	// mu is write-locked while a whole batch is applied, and read-locked while a reader collects references
 	// to rows, so a reader sees all of a batch or none of it. It is never held during a callback or I/O. A
 	// batch's bytes are copied to the arena before mu is taken.
@@ -71,31 +71,31 @@ type memory struct {
 	// closed is guarded by mu.
 	closed bool
 	// fileBytes is the size of the latest snapshot file, or 0 if there is none.
-	dumpBytes atomic.Int64
+	fileBytes atomic.Int64
 
-	snapshots snapshots
+	snapshots snapshotSet
 	// current and allocations are scratch state of Apply, kept to avoid allocating.
-	current write
-	placed  []placed
+	current     writeContext
+	allocations []allocation
 }
 
 // gcRowsPerApply is how many old versions each Apply frees, in addition to four per operation. That is enough
 // to keep up without making Apply noticeably slower.
-const collectRows = 128
+const gcRowsPerApply = 128
 
 // gcMoveBytesPerApply is how many bytes of rows each Apply moves out of sparse chunks, in addition to the
 // size of its batch. Requests are blocked meanwhile. Each move frees more memory than it uses, so this keeps
 // up with puts of any size.
-const moveBytes = 1 << 20
+const gcMoveBytesPerApply = 1 << 20
 
 // maxRetainedAllocations is the largest capacity of memory.allocations that is kept for the next batch.
-const keptPlaces = 16 << 10
+const maxRetainedAllocations = 16 << 10
 
 // Apply writes a batch atomically.
 func (e *memory) Apply(b *engine.Batch) error {
-	e.writing.Lock()
-	defer e.writing.Unlock()
-	if err := e.place(b); err != nil {
+	e.writeMu.Lock()
+	defer e.writeMu.Unlock()
+	if err := e.allocate(b); err != nil {
 		return fmt.Errorf("apply: %w", err)
 	}
 	e.mu.Lock()
@@ -103,7 +103,7 @@ func (e *memory) Apply(b *engine.Batch) error {
 	if e.closed {
 		return engine.ErrClosed
 	}
-	w, rows := e.begin(), e.placed
+	w, rows := e.begin(), e.allocations
 	_ = b.Each(func(op engine.Op) error { // the callback never fails
 		s := e.spaces[op.Space]
 		switch op.Kind {
@@ -117,40 +117,40 @@ func (e *memory) Apply(b *engine.Batch) error {
 		}
 		return nil
 	})
-	e.collect(w, collectRows+4*b.Len(), moveBytes+b.SizeBytes())
+	e.collectGarbage(w, gcRowsPerApply+4*b.Len(), gcMoveBytesPerApply+b.SizeBytes())
 	return nil
 }
 
 // allocate copies a batch's rows into the arenas. Readers cannot see them until they are in the tree. If the
 // batch refers to an unknown space, allocate drops the copied rows and returns an error.
-func (e *memory) place(b *engine.Batch) error {
-	if cap(e.placed) > keptPlaces {
-		e.placed = nil
+func (e *memory) allocate(b *engine.Batch) error {
+	if cap(e.allocations) > maxRetainedAllocations {
+		e.allocations = nil
 	}
-	e.placed = e.placed[:0]
+	e.allocations = e.allocations[:0]
 	err := b.Each(func(op engine.Op) error {
 		if err := checkSpace(op.Space); err != nil {
 			return err
 		}
 		if op.Kind == engine.OpPut {
-			e.placed = append(e.placed, e.spaces[op.Space].heap.put(op.Key, op.Value))
+			e.allocations = append(e.allocations, e.spaces[op.Space].arena.put(op.Key, op.Value))
 		}
 		return nil
 	})
 	if err != nil {
-		e.unplace(b)
+		e.undoAllocate(b)
 	}
 	return err
 }
 
 // undoAllocate drops the rows that allocate copied before it failed.
-func (e *memory) unplace(b *engine.Batch) {
+func (e *memory) undoAllocate(b *engine.Batch) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	rows := e.placed
+	rows := e.allocations
 	_ = b.Each(func(op engine.Op) error { // the callback never fails
 		if op.Kind == engine.OpPut && len(rows) > 0 {
-			e.spaces[op.Space].heap.drop(rows[0].place, rows[0].size)
+			e.spaces[op.Space].arena.drop(rows[0].location, rows[0].size)
 			rows = rows[1:]
 		}
 		return nil
@@ -158,15 +158,15 @@ func (e *memory) unplace(b *engine.Batch) {
 }
 
 // begin starts the next batch. The caller must hold mu for writing.
-func (e *memory) begin() *write {
+func (e *memory) begin() *writeContext {
 	e.seq++
-	e.current = write{seq: e.seq, open: e.snapshots.list(e.current.open[:0])}
+	e.current = writeContext{seq: e.seq, openSnapshots: e.snapshots.list(e.current.openSnapshots[:0])}
 	return &e.current
 }
 
-func (e *memory) collect(w *write, limit, maxBytes int) (more bool) {
+func (e *memory) collectGarbage(w *writeContext, limit, maxBytes int) (more bool) {
 	for _, s := range e.spaces {
-		more = s.collect(w, limit, maxBytes) || more
+		more = s.collectGarbage(w, limit, maxBytes) || more
 	}
 	return more
 }
@@ -195,7 +195,7 @@ func (e *memory) FlushCostBytes() int64 {
 	for _, s := range e.spaces {
 		n += s.liveBytes
 	}
-	return min(n, e.dumpBytes.Load())
+	return min(n, e.fileBytes.Load())
 }
 
 // InMemory returns true.
@@ -204,8 +204,8 @@ func (e *memory) InMemory() bool { return true }
 // Defragment incrementally frees old versions that no snapshot needs and evacuates fragmented chunks. Go's
 // garbage collector then releases the memory. Defragment waits for a Flush in progress.
 func (e *memory) Defragment(int64) error {
-	e.dumping.Lock()
-	defer e.dumping.Unlock()
+	e.flushMu.Lock()
+	defer e.flushMu.Unlock()
 	more, err := e.defragment(true)
 	for more && err == nil {
 		more, err = e.defragment(false)
@@ -214,8 +214,8 @@ func (e *memory) Defragment(int64) error {
 }
 
 func (e *memory) defragment(first bool) (more bool, err error) {
-	e.writing.Lock()
-	defer e.writing.Unlock()
+	e.writeMu.Lock()
+	defer e.writeMu.Unlock()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.closed {
@@ -223,10 +223,10 @@ func (e *memory) defragment(first bool) (more bool, err error) {
 	}
 	if first {
 		for _, s := range e.spaces {
-			s.heap.noteGarbage()
+			s.arena.queueFragmentedChunks()
 		}
 	}
-	return e.collect(&write{seq: e.seq, open: e.snapshots.list(nil)}, collectRows, moveBytes), nil
+	return e.collectGarbage(&writeContext{seq: e.seq, openSnapshots: e.snapshots.list(nil)}, gcRowsPerApply, gcMoveBytesPerApply), nil
 }
 
 // Close frees the rows. Open snapshots return ErrClosed afterwards.
@@ -238,7 +238,7 @@ func (e *memory) Close() error {
 	}
 	e.closed = true
 	for i := range e.spaces {
-		e.spaces[i].heap.close()
+		e.spaces[i].arena.close()
 		e.spaces[i] = newSpace()
 	}
 	return nil

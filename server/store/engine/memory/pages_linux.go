@@ -4,6 +4,6 @@ import "golang.org/x/sys/unix"
 
 // prefault asks the kernel to populate all pages of new memory at once. On a virtual machine, faulting them
 // in one by one costs several times as much.
-func getPages(b []byte) {
+func prefault(b []byte) {
 	_ = unix.Madvise(b, unix.MADV_POPULATE_WRITE) // older kernels reject this and fault pages in on demand
 }

@@ -2,4 +2,4 @@
 
 package memory
 
-func getPages([]byte) {}
+func prefault([]byte) {}

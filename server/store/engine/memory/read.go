@@ -16,18 +16,18 @@ const (
 )
 
 // latestSeq is a sequence number at which reads see the latest version.
-const newest = seqMask
+const latestSeq = seqMask
 
 // Get reads the latest value of a key.
 func (e *memory) Get(s engine.Space, key []byte) ([]byte, bool, error) {
-	return e.get(s, key, newest)
+	return e.get(s, key, latestSeq)
 }
 
 // GetMany reads several keys from one consistent view. It does not copy values, so it always looks up all
 // keys.
 func (e *memory) GetMany(s engine.Space, keys, values [][]byte, _ *engine.Scratch) (int, error) {
 	if len(keys) <= getChunkKeys {
-		return len(keys), e.getMany(s, keys, values, newest)
+		return len(keys), e.getMany(s, keys, values, latestSeq)
 	}
 	snap, err := e.snapshot()
 	if err != nil {
@@ -53,13 +53,13 @@ func (e *memory) ScanStep(s engine.Space, from, to []byte, maxRows int, fn func(
 		return nil, err
 	}
 	n := max(min(maxRows, maxChunkRows), 1)
-	rows, buffers := make([]pair, 0, n), make([]keyBuffer, n)
+	rows, buffers := make([]keyValue, 0, n), make([]keyBuffer, n)
 	for bytes := 0; ; {
-		if rows, from, err = e.chunk(s, rows[:0], buffers, from, to, newest, n); err != nil {
+		if rows, from, err = e.scanChunk(s, rows[:0], buffers, from, to, latestSeq, n); err != nil {
 			return nil, err
 		}
 		for _, r := range rows {
-			if bytes >= engine.StepBytes {
+			if bytes >= engine.MaxScanStepBytes {
 				return slices.Clone(r.key), nil
 			}
 			if err := fn(r.key, r.value); err != nil {
@@ -103,9 +103,9 @@ func (e *memory) get(s engine.Space, key []byte, seq uint64) ([]byte, bool, erro
 	}
 	sp := e.spaces[s]
 	if r := sp.tree.get(key); r != nil {
-		if r = sp.at(r, seq); r != nil {
+		if r = sp.versionAt(r, seq); r != nil {
 			var buf keyBuffer
-			_, value, _ := sp.heap.row(r.place, &buf)
+			_, value, _ := sp.arena.row(r.location, &buf)
 			return value, true, nil
 		}
 	}
@@ -123,13 +123,13 @@ func (e *memory) getMany(s engine.Space, keys, values [][]byte, seq uint64) erro
 		return engine.ErrClosed
 	}
 	sp := e.spaces[s]
-	var near finger
+	var near cursor
 	var buf keyBuffer
 	for i, key := range keys {
 		values[i] = nil
 		if r := sp.tree.getNear(&near, key); r != nil {
-			if r = sp.at(r, seq); r != nil {
-				_, values[i], _ = sp.heap.row(r.place, &buf)
+			if r = sp.versionAt(r, seq); r != nil {
+				_, values[i], _ = sp.arena.row(r.location, &buf)
 			}
 		}
 	}
@@ -137,13 +137,13 @@ func (e *memory) getMany(s engine.Space, keys, values [][]byte, seq uint64) erro
 }
 
 // scanChunk returns references to the next rows of a scan. It examines up to limit rows.
-func (e *memory) chunk(s engine.Space, dst []pair, buffers []keyBuffer, from, to []byte, seq uint64, limit int) (rows []pair, next []byte, err error) {
+func (e *memory) scanChunk(s engine.Space, dst []keyValue, buffers []keyBuffer, from, to []byte, seq uint64, limit int) (rows []keyValue, next []byte, err error) {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
 	if e.closed {
 		return nil, nil, engine.ErrClosed
 	}
-	rows, next = e.spaces[s].chunk(dst, buffers, from, to, seq, limit)
+	rows, next = e.spaces[s].scanChunk(dst, buffers, from, to, seq, limit)
 	return rows, next, nil
 }
 
@@ -182,13 +182,13 @@ func (s *snapshot) Scan(sp engine.Space, from, to []byte, fn func(key, value []b
 	if err := checkSpace(sp); err != nil {
 		return err
 	}
-	rows, buffers := make([]pair, 0, firstChunkRows), make([]keyBuffer, firstChunkRows)
+	rows, buffers := make([]keyValue, 0, firstChunkRows), make([]keyBuffer, firstChunkRows)
 	for {
 		if s.closed.Load() {
 			return engine.ErrClosed
 		}
 		var err error
-		rows, from, err = s.e.chunk(sp, rows[:0], buffers, from, to, s.seq, maxChunkRows)
+		rows, from, err = s.e.scanChunk(sp, rows[:0], buffers, from, to, s.seq, maxChunkRows)
 		if err != nil {
 			return err
 		}
@@ -202,7 +202,7 @@ func (s *snapshot) Scan(sp engine.Space, from, to []byte, fn func(key, value []b
 		}
 		if n := cap(rows); n < maxChunkRows {
 			n = min(4*n, maxChunkRows)
-			rows, buffers = make([]pair, 0, n), make([]keyBuffer, n)
+			rows, buffers = make([]keyValue, 0, n), make([]keyBuffer, n)
 		}
 	}
 }

@@ -5,7 +5,7 @@ import "unsafe"
 // row is one version of a key. It holds the location of its bytes and the sequence number of the batch that
 // wrote it.
 type row struct {
-	place
+	location
 	// seqFlags packs the batch's sequence number and the flags.
 	seqFlags uint64
 }
@@ -20,9 +20,9 @@ const (
 	rowBytes = int64(unsafe.Sizeof(row{}))
 )
 
-func (r *row) seq() uint64   { return r.seqFlags & seqMask }
-func (r *row) deleted() bool { return r.seqFlags&deletedFlag != 0 }
-func (r *row) older() bool   { return r.seqFlags&olderFlag != 0 }
+func (r *row) seq() uint64    { return r.seqFlags & seqMask }
+func (r *row) deleted() bool  { return r.seqFlags&deletedFlag != 0 }
+func (r *row) hasOlder() bool { return r.seqFlags&olderFlag != 0 }
 
 // keyValue is a row as returned to readers.
-type pair struct{ key, value []byte }
+type keyValue struct{ key, value []byte }

@@ -17,7 +17,7 @@ type searchKey struct {
 }
 
 // separatorKey is a key that separates two children of a node.
-type sep searchKey
+type separatorKey searchKey
 
 func newSearchKey(key []byte) searchKey {
 	if len(key) >= 12 {
@@ -34,7 +34,7 @@ func head(key []byte) uint64 {
 }
 
 // compare compares a separator with a key in byte order.
-func (s *sep) compare(key *searchKey) int {
+func (s *separatorKey) compare(key *searchKey) int {
 	if s.prefix != key.prefix {
 		return cmp.Compare(s.prefix, key.prefix)
 	}
@@ -46,7 +46,7 @@ func (s *sep) compare(key *searchKey) int {
 
 // interpolate estimates the index of a key among n keys, assuming that their heads are evenly distributed
 // from low to high. The estimate is only the starting point of a search, so it need not be exact.
-func guess(low, high uint64, n int, head uint64) int {
+func interpolate(low, high uint64, n int, head uint64) int {
 	switch {
 	case head <= low:
 		return 0

@@ -7,7 +7,7 @@ import (
 )
 
 // snapshotSet tracks the sequence numbers of the open snapshots.
-type snapshots struct {
+type snapshotSet struct {
 	mu sync.Mutex
 	// open is in ascending order. Snapshots with the same sequence number share an element.
 	open []openSeq
@@ -20,7 +20,7 @@ type openSeq struct {
 
 // add registers a snapshot at the latest sequence number. The caller must hold the engine's read lock, so
 // that no batch is being applied.
-func (s *snapshots) add(seq uint64) {
+func (s *snapshotSet) add(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if n := len(s.open); n > 0 && s.open[n-1].seq == seq {
@@ -30,23 +30,23 @@ func (s *snapshots) add(seq uint64) {
 	s.open = append(s.open, openSeq{seq, 1})
 }
 
-func (s *snapshots) remove(seq uint64) {
+func (s *snapshotSet) remove(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i := s.from(seq)
+	i := s.lowerBound(seq)
 	if s.open[i].refs--; s.open[i].refs == 0 {
 		s.open = slices.Delete(s.open, i, i+1)
 	}
 }
 
 // lowerBound returns the index of the first open sequence number that is at least seq.
-func (s *snapshots) from(seq uint64) int {
+func (s *snapshotSet) lowerBound(seq uint64) int {
 	return sort.Search(len(s.open), func(i int) bool { return s.open[i].seq >= seq })
 }
 
 // list appends the open sequence numbers to dst, for use by Apply. No snapshot can be opened during an Apply.
 // If one is closed meanwhile, its rows are retained slightly longer.
-func (s *snapshots) list(dst []uint64) []uint64 {
+func (s *snapshotSet) list(dst []uint64) []uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, o := range s.open {

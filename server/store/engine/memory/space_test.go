@@ -26,7 +26,7 @@ func apply(t testing.TB, e *memory, fill func(b *engine.Batch)) {
 }
 
 // retainedVersions counts the versions that are retained for snapshots.
-func held(e *memory) (keys, versions, retired int) {
+func retainedVersions(e *memory) (keys, versions, retired int) {
 	for _, s := range e.spaces {
 		keys += len(s.older)
 		retired += s.retired.len
@@ -46,7 +46,7 @@ func TestNothingIsKeptWithoutSnapshots(t *testing.T) {
 			b.Delete(engine.Revisions, number(i-1))
 		})
 	}
-	if k, v, r := held(e); k != 0 || v != 0 || r != 0 {
+	if k, v, r := retainedVersions(e); k != 0 || v != 0 || r != 0 {
 		t.Errorf("kept %d versions of %d keys and %d notes", v, k, r)
 	}
 	if n := e.spaces[engine.Revisions].tree.rows; n != 1 {
@@ -54,7 +54,7 @@ func TestNothingIsKeptWithoutSnapshots(t *testing.T) {
 	}
 }
 
-func TestHotRowKeepsOneVersionASnapshot(t *testing.T) {
+func TestHotRowKeepsOneVersionPerSnapshot(t *testing.T) {
 	e := openMemory(t)
 	var snaps []engine.Snapshot
 	for range 3 {
@@ -68,7 +68,7 @@ func TestHotRowKeepsOneVersionASnapshot(t *testing.T) {
 		snaps = append(snaps, s)
 	}
 	apply(t, e, func(b *engine.Batch) { b.Put(engine.Meta, []byte("hot"), nil) })
-	if _, v, _ := held(e); v != 3 {
+	if _, v, _ := retainedVersions(e); v != 3 {
 		t.Errorf("kept %d versions for 3 snapshots", v)
 	}
 	// Close the middle snapshot first: the next write drops its version.
@@ -77,18 +77,18 @@ func TestHotRowKeepsOneVersionASnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		apply(t, e, func(b *engine.Batch) { b.Put(engine.Meta, []byte("hot"), nil) })
-		if _, v, _ := held(e); v != want {
+		if _, v, _ := retainedVersions(e); v != want {
 			t.Errorf("kept %d versions, want %d", v, want)
 		}
 	}
 	_, _ = snaps[0].Close(), snaps[2].Close()
 	apply(t, e, func(*engine.Batch) {})
-	if k, v, r := held(e); k != 0 || v != 0 || r != 0 {
+	if k, v, r := retainedVersions(e); k != 0 || v != 0 || r != 0 {
 		t.Errorf("kept %d versions of %d keys and %d notes after all snapshots closed", v, k, r)
 	}
 }
 
-func TestDeletedRowsGoWithTheirSnapshot(t *testing.T) {
+func TestDeletedRowsAreFreedWithTheirSnapshot(t *testing.T) {
 	e := openMemory(t)
 	const rows = 5000
 	apply(t, e, func(b *engine.Batch) {
@@ -111,7 +111,7 @@ func TestDeletedRowsGoWithTheirSnapshot(t *testing.T) {
 	if err := e.Defragment(0); err != nil {
 		t.Fatal(err)
 	}
-	if k, v, r := held(e); k != 0 || v != 0 || r != 0 || e.spaces[engine.Revisions].tree.rows != 0 {
+	if k, v, r := retainedVersions(e); k != 0 || v != 0 || r != 0 || e.spaces[engine.Revisions].tree.rows != 0 {
 		t.Errorf("kept %d versions of %d keys, %d notes and %d rows", v, k, r, e.spaces[engine.Revisions].tree.rows)
 	}
 	if got, most := e.Size(0).TotalBytes, int64(engine.SpaceCount)*(leafBytes+chunkBytes); got > most {
@@ -139,11 +139,11 @@ func TestApplyFreesALittleAtATime(t *testing.T) {
 	for ; e.spaces[engine.Revisions].tree.rows > 0; steps++ {
 		before := e.spaces[engine.Revisions].tree.rows
 		apply(t, e, func(*engine.Batch) {})
-		if freed := before - e.spaces[engine.Revisions].tree.rows; freed != min(before, collectRows) {
-			t.Fatalf("step %d freed %d rows, want %d", steps, freed, collectRows)
+		if freed := before - e.spaces[engine.Revisions].tree.rows; freed != min(before, gcRowsPerApply) {
+			t.Fatalf("step %d freed %d rows, want %d", steps, freed, gcRowsPerApply)
 		}
 	}
-	if want := (rows + collectRows - 1) / collectRows; steps != want {
+	if want := (rows + gcRowsPerApply - 1) / gcRowsPerApply; steps != want {
 		t.Errorf("got %d steps, want %d", steps, want)
 	}
 }

@@ -5,29 +5,29 @@ import "slices"
 // sweep moves the live rows of sparse chunks to the active chunk. It examines at most limit rows, stops after
 // moving maxBytes, and reports whether more work remains.
 func (s *space) sweep(limit, maxBytes int) (more bool) {
-	h := s.heap
+	h := s.arena
 	var buf keyBuffer
 	for ; len(h.sparse) > 0; limit-- {
 		if limit == 0 || maxBytes <= 0 {
 			return true
 		}
-		number := h.sparse[0]
-		c := h.chunk(number)
-		if c.live == 0 || s.sweptTo == c.used {
-			h.sparse, s.sweptTo = slices.Delete(h.sparse, 0, 1), 0
-			h.free(number)
+		chunkIndex := h.sparse[0]
+		c := h.chunk(chunkIndex)
+		if c.live == 0 || s.sweepOffset == c.used {
+			h.sparse, s.sweepOffset = slices.Delete(h.sparse, 0, 1), 0
+			h.free(chunkIndex)
 			continue
 		}
-		p := place{number, uint32(s.sweptTo)}
+		p := location{chunkIndex, uint32(s.sweepOffset)}
 		key, value, size := h.row(p, &buf)
-		s.sweptTo += size
-		if r, newest := s.holder(key, p); r != nil {
+		s.sweepOffset += size
+		if r, newest := s.versionStoredAt(key, p); r != nil {
 			to := h.put(key, value)
-			r.place = to.place
+			r.location = to.location
 			maxBytes -= size
 			h.drop(p, size)
 			if newest && !r.deleted() {
-				s.heldBytes += int64(to.size - size)
+				s.arenaBytes += int64(to.size - size)
 			}
 		}
 	}
@@ -36,15 +36,15 @@ func (s *space) sweep(limit, maxBytes int) (more bool) {
 
 // versionStoredAt returns the version of a key whose bytes are at p, or nil if they were dropped, and reports
 // whether it is the latest version.
-func (s *space) holder(key []byte, p place) (r *row, newest bool) {
+func (s *space) versionStoredAt(key []byte, p location) (r *row, newest bool) {
 	r = s.tree.get(key)
-	if r == nil || r.place == p {
+	if r == nil || r.location == p {
 		return r, true
 	}
-	if r.older() {
+	if r.hasOlder() {
 		versions := s.older[string(key)]
 		for i := range versions {
-			if versions[i].place == p {
+			if versions[i].location == p {
 				return &versions[i], false
 			}
 		}

@@ -11,8 +11,8 @@ import (
 // tracks its last leaf. The tree does no locking.
 type tree struct {
 	// arena holds the rows' keys.
-	heap *heap
-	root *node
+	arena *arena
+	root  *node
 	// last is the rightmost leaf.
 	last *leaf
 	// rows and leaves are the numbers of rows and leaves in the tree.
@@ -41,26 +41,26 @@ type leaf struct {
 type node struct {
 	// Invariant: seps[i] is greater than every key under child i and not
 	// greater than any under child i+1; len(seps) is the number of children - 1.
-	seps   []sep
-	kids   []*node
-	leaves []*leaf
+	seps       []separatorKey
+	childNodes []*node
+	leaves     []*leaf
 }
 
-func newTree(h *heap) tree {
+func newTree(h *arena) tree {
 	l := &leaf{}
-	return tree{heap: h, root: &node{leaves: []*leaf{l}}, last: l, leaves: 1}
+	return tree{arena: h, root: &node{leaves: []*leaf{l}}, last: l, leaves: 1}
 }
 
 // childIndex returns the index of the only child that can contain key, which equals the number of separators
 // <= key.
-func (n *node) childOf(key *searchKey) int {
+func (n *node) childIndex(key *searchKey) int {
 	lo, hi := 0, len(n.seps)
 	if hi == 0 {
 		return 0
 	}
 	// The keys in Revisions are increasing numbers with few gaps, so interpolation gives a good starting
 	// point.
-	at := guess(n.seps[0].head, n.seps[hi-1].head, hi, key.head)
+	at := interpolate(n.seps[0].head, n.seps[hi-1].head, hi, key.head)
 	for step := 1; lo < hi; step *= 2 {
 		if n.seps[at].compare(key) <= 0 {
 			lo = at + 1
@@ -78,27 +78,27 @@ func (n *node) childOf(key *searchKey) int {
 
 func (t *tree) compare(r *row, key []byte) int {
 	var buf keyBuffer
-	have, _, _ := t.heap.row(r.place, &buf)
+	have, _, _ := t.arena.row(r.location, &buf)
 	return bytes.Compare(have, key)
 }
 
 // keyOf returns a copy of a row's key.
 func (t *tree) keyOf(r *row) []byte {
 	var buf keyBuffer
-	key, _, _ := t.heap.row(r.place, &buf)
+	key, _, _ := t.arena.row(r.location, &buf)
 	return append(make([]byte, 0, len(key)), key...)
 }
 
 // search returns the position of the first row in a leaf whose key is >= key. The search starts at position
 // hint, if that is within the leaf.
-func (t *tree) search(l *leaf, key *searchKey, first int) (i int, found bool) {
+func (t *tree) search(l *leaf, key *searchKey, hint int) (i int, found bool) {
 	lo, hi := 0, l.n
 	if hi == 0 {
 		return 0, false
 	}
-	at := first
+	at := hint
 	if at < 0 || at >= hi {
-		at = guess(l.low, l.high, hi, key.head)
+		at = interpolate(l.low, l.high, hi, key.head)
 	}
 	for step := 1; lo < hi; step *= 2 {
 		c := t.compare(&l.rows[at], key.key)
@@ -123,9 +123,9 @@ func (t *tree) search(l *leaf, key *searchKey, first int) (i int, found bool) {
 func (t *tree) setBounds(l *leaf) {
 	if l.n > 0 {
 		var buf keyBuffer
-		key, _, _ := t.heap.row(l.rows[0].place, &buf)
+		key, _, _ := t.arena.row(l.rows[0].location, &buf)
 		l.low = head(key)
-		key, _, _ = t.heap.row(l.rows[l.n-1].place, &buf)
+		key, _, _ = t.arena.row(l.rows[l.n-1].location, &buf)
 		l.high = head(key)
 	}
 }
@@ -133,12 +133,12 @@ func (t *tree) setBounds(l *leaf) {
 // findLeaf returns the only leaf that can contain key. at is the position of key assuming that the leaf's
 // keys have no gaps, or -1 if they appear to have gaps. findLeaf does not read the leaf, so the CPU can fetch
 // the row at that position right away.
-func (t *tree) leafOf(key *searchKey) (l *leaf, at int) {
+func (t *tree) findLeaf(key *searchKey) (l *leaf, at int) {
 	n := t.root
-	for n.kids != nil {
-		n = n.kids[n.childOf(key)]
+	for n.childNodes != nil {
+		n = n.childNodes[n.childIndex(key)]
 	}
-	i := n.childOf(key)
+	i := n.childIndex(key)
 	l = n.leaves[i]
 	if i == 0 || i < len(n.seps) && n.seps[i].head-n.seps[i-1].head != uint64(leafRows) {
 		return l, -1
@@ -149,7 +149,7 @@ func (t *tree) leafOf(key *searchKey) (l *leaf, at int) {
 // get returns the row of a key, or nil. The pointer is valid until the tree changes.
 func (t *tree) get(key []byte) *row {
 	k := newSearchKey(key)
-	l, at := t.leafOf(&k)
+	l, at := t.findLeaf(&k)
 	if i, ok := t.search(l, &k, at); ok {
 		return &l.rows[i]
 	}
@@ -157,20 +157,20 @@ func (t *tree) get(key []byte) *row {
 }
 
 // cursor is the position after the last key that getNear found.
-type finger struct {
+type cursor struct {
 	leaf *leaf
 	next int
 }
 
 // getNear is like get, but optimized for ascending keys: a key that directly follows the previous one in the
 // tree costs a single comparison.
-func (t *tree) getNear(f *finger, key []byte) *row {
+func (t *tree) getNear(f *cursor, key []byte) *row {
 	if f.leaf != nil && f.next == f.leaf.n {
 		f.leaf, f.next = f.leaf.next, 0
 	}
 	if f.leaf == nil || f.next == f.leaf.n || t.compare(&f.leaf.rows[f.next], key) != 0 {
 		k := newSearchKey(key)
-		l, at := t.leafOf(&k)
+		l, at := t.findLeaf(&k)
 		i, ok := t.search(l, &k, at)
 		if f.leaf, f.next = l, i; !ok {
 			return nil
@@ -184,7 +184,7 @@ func (t *tree) getNear(f *finger, key []byte) *row {
 // the leaf.
 func (t *tree) seek(key []byte) (*leaf, int) {
 	k := newSearchKey(key)
-	l, at := t.leafOf(&k)
+	l, at := t.findLeaf(&k)
 	i, _ := t.search(l, &k, at)
 	return l, i
 }
@@ -211,41 +211,41 @@ func (t *tree) insert(key []byte, r row) {
 	t.rows++
 	k := newSearchKey(key)
 	if s, right := t.insertUnder(t.root, &k, r); right != nil {
-		t.root = &node{seps: []sep{s}, kids: []*node{t.root, right}}
+		t.root = &node{seps: []separatorKey{s}, childNodes: []*node{t.root, right}}
 	}
 }
 
 // insertUnder adds a row below n. If n had to be split, it returns the new right half and
 // the separator before it.
-func (t *tree) insertUnder(n *node, key *searchKey, r row) (sep, *node) {
-	i := n.childOf(key)
-	if n.kids == nil {
+func (t *tree) insertUnder(n *node, key *searchKey, r row) (separatorKey, *node) {
+	i := n.childIndex(key)
+	if n.childNodes == nil {
 		s, right := t.insertLeaf(n.leaves[i], key, r)
 		if right != nil {
 			n.seps = slices.Insert(n.seps, i, s)
 			n.leaves = slices.Insert(n.leaves, i+1, right)
 		}
 	} else {
-		s, right := t.insertUnder(n.kids[i], key, r)
+		s, right := t.insertUnder(n.childNodes[i], key, r)
 		if right != nil {
 			n.seps = slices.Insert(n.seps, i, s)
-			n.kids = slices.Insert(n.kids, i+1, right)
+			n.childNodes = slices.Insert(n.childNodes, i+1, right)
 		}
 	}
 	if len(n.seps) < nodeChildren {
-		return sep{}, nil
+		return separatorKey{}, nil
 	}
 	return n.split()
 }
 
 // insertLeaf adds a row to a leaf. A full leaf is split in half, unless the row is the largest in the tree,
 // in which case it starts a new leaf.
-func (t *tree) insertLeaf(l *leaf, key *searchKey, r row) (sep, *leaf) {
+func (t *tree) insertLeaf(l *leaf, key *searchKey, r row) (separatorKey, *leaf) {
 	i, _ := t.search(l, key, -1)
 	if l.n < leafRows {
 		l.insertAt(i, r)
 		t.setBounds(l)
-		return sep{}, nil
+		return separatorKey{}, nil
 	}
 	right := &leaf{next: l.next}
 	l.next = right
@@ -267,7 +267,7 @@ func (t *tree) insertLeaf(l *leaf, key *searchKey, r row) (sep, *leaf) {
 	}
 	t.setBounds(l)
 	t.setBounds(right)
-	return sep(newSearchKey(t.keyOf(&right.rows[0]))), right
+	return separatorKey(newSearchKey(t.keyOf(&right.rows[0]))), right
 }
 
 func (l *leaf) insertAt(i int, r row) {
@@ -278,13 +278,13 @@ func (l *leaf) insertAt(i int, r row) {
 
 // split moves the upper half of a node to a new node. With ascending keys, the left half stays half full,
 // which matters little because there are few inner nodes.
-func (n *node) split() (sep, *node) {
+func (n *node) split() (separatorKey, *node) {
 	mid := len(n.seps) / 2
 	middle := n.seps[mid]
 	right := &node{seps: slices.Clone(n.seps[mid+1:])}
-	if n.kids != nil {
-		right.kids = slices.Clone(n.kids[mid+1:])
-		n.kids = slices.Delete(n.kids, mid+1, len(n.kids))
+	if n.childNodes != nil {
+		right.childNodes = slices.Clone(n.childNodes[mid+1:])
+		n.childNodes = slices.Delete(n.childNodes, mid+1, len(n.childNodes))
 	} else {
 		right.leaves = slices.Clone(n.leaves[mid+1:])
 		n.leaves = slices.Delete(n.leaves, mid+1, len(n.leaves))

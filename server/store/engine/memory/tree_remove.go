@@ -6,8 +6,8 @@ import "slices"
 // a sibling, so that a tree that loses most of its rows also frees most of its leaves. The thresholds are
 // well below half, so that alternating deletes and inserts do not cause alternating merges and splits.
 const (
-	sparseLeaf = leafRows / 4
-	sparseNode = nodeChildren / 4
+	minLeafRows     = leafRows / 4
+	minNodeChildren = nodeChildren / 4
 )
 
 // remove removes the row of a key and reports whether it existed.
@@ -17,19 +17,19 @@ func (t *tree) remove(key []byte) bool {
 		return false
 	}
 	t.rows--
-	for len(t.root.kids) == 1 {
-		t.root = t.root.kids[0]
+	for len(t.root.childNodes) == 1 {
+		t.root = t.root.childNodes[0]
 	}
 	return true
 }
 
 func (t *tree) removeUnder(n *node, key *searchKey) bool {
-	i := n.childOf(key)
-	if n.kids != nil {
-		if !t.removeUnder(n.kids[i], key) {
+	i := n.childIndex(key)
+	if n.childNodes != nil {
+		if !t.removeUnder(n.childNodes[i], key) {
 			return false
 		}
-		n.mergeKids(i)
+		n.mergeChildren(i)
 		return true
 	}
 	l := n.leaves[i]
@@ -53,7 +53,7 @@ func (l *leaf) removeAt(i int) {
 // An empty leaf is always merged. It has a sibling, because every node except the root has several children
 // (see mergeChildren).
 func (t *tree) mergeLeaves(n *node, i int) {
-	if n.leaves[i].n >= sparseLeaf {
+	if n.leaves[i].n >= minLeafRows {
 		return
 	}
 	for _, left := range [2]int{i - 1, i} {
@@ -83,23 +83,23 @@ func (t *tree) joinLeaves(l, r *leaf) {
 }
 
 // childCount returns the number of children.
-func (n *node) children() int { return len(n.seps) + 1 }
+func (n *node) childCount() int { return len(n.seps) + 1 }
 
 // mergeChildren merges child i with a sibling if it is underfull. If the two do not fit in one node, it
 // rebalances them instead. So every node except the root keeps at least minNodeChildren children.
-func (n *node) mergeKids(i int) {
-	if n.kids[i].children() >= sparseNode || len(n.kids) == 1 {
+func (n *node) mergeChildren(i int) {
+	if n.childNodes[i].childCount() >= minNodeChildren || len(n.childNodes) == 1 {
 		return
 	}
 	left := max(i-1, 0)
-	l, r := n.kids[left], n.kids[left+1]
+	l, r := n.childNodes[left], n.childNodes[left+1]
 	l.seps = append(append(l.seps, n.seps[left]), r.seps...)
-	l.kids = append(l.kids, r.kids...)
+	l.childNodes = append(l.childNodes, r.childNodes...)
 	l.leaves = append(l.leaves, r.leaves...)
-	if l.children() <= nodeChildren*3/4 {
-		n.kids = slices.Delete(n.kids, left+1, left+2)
+	if l.childCount() <= nodeChildren*3/4 {
+		n.childNodes = slices.Delete(n.childNodes, left+1, left+2)
 		n.seps = slices.Delete(n.seps, left, left+1)
 		return
 	}
-	n.seps[left], n.kids[left+1] = l.split()
+	n.seps[left], n.childNodes[left+1] = l.split()
 }

@@ -14,14 +14,14 @@ func checkTree(t *testing.T, tr *tree) []string {
 	var leaves []*leaf
 	var walk func(n *node, low, high []byte, depth int) int
 	walk = func(n *node, low, high []byte, depth int) int {
-		if n.kids != nil && len(n.kids) != n.children() || n.kids == nil && len(n.leaves) != n.children() {
-			t.Fatalf("a node has %d kids and %d leaves for %d separators", len(n.kids), len(n.leaves), len(n.seps))
+		if n.childNodes != nil && len(n.childNodes) != n.childCount() || n.childNodes == nil && len(n.leaves) != n.childCount() {
+			t.Fatalf("a node has %d kids and %d leaves for %d separators", len(n.childNodes), len(n.leaves), len(n.seps))
 		}
-		if n != tr.root && n.children() < sparseNode || n.children() > nodeChildren {
-			t.Fatalf("a node has %d children", n.children())
+		if n != tr.root && n.childCount() < minNodeChildren || n.childCount() > nodeChildren {
+			t.Fatalf("a node has %d children", n.childCount())
 		}
 		height := -1
-		for i := range n.children() {
+		for i := range n.childCount() {
 			lo, hi := low, high
 			if i > 0 {
 				lo = n.seps[i-1].key
@@ -30,8 +30,8 @@ func checkTree(t *testing.T, tr *tree) []string {
 				hi = n.seps[i].key
 			}
 			h := 0
-			if n.kids != nil {
-				h = walk(n.kids[i], lo, hi, depth+1)
+			if n.childNodes != nil {
+				h = walk(n.childNodes[i], lo, hi, depth+1)
 			} else {
 				checkLeaf(t, tr, n.leaves[i], lo, hi, len(n.seps) == 0 && n == tr.root)
 				leaves = append(leaves, n.leaves[i])
@@ -89,21 +89,21 @@ func checkLeaf(t *testing.T, tr *tree, l *leaf, low, high []byte, mayBeEmpty boo
 }
 
 func putKey(tr *tree, key []byte) {
-	if r := (row{place: tr.heap.put(key, nil).place}); !tr.append(key, r) && tr.get(key) == nil {
+	if r := (row{location: tr.arena.put(key, nil).location}); !tr.append(key, r) && tr.get(key) == nil {
 		tr.insert(key, r)
 	}
 }
 
 // spread returns ascending keys whose heads are unevenly spread. Some have the same head.
 func spread(i int) []byte {
-	n := numbered{main: uint64(i/8) * uint64(i/8), prefix: uint32(i / 10_000), sub: uint64(i % 8)}
+	n := revisionKey{main: uint64(i/8) * uint64(i/8), prefix: uint32(i / 10_000), sub: uint64(i % 8)}
 	return bytes.Clone(n.key(new(keyBuffer)))
 }
 
 func number(i int) []byte { return binary.BigEndian.AppendUint32(nil, uint32(i)) }
 
 func TestTreeAppendsFillLeaves(t *testing.T) {
-	tr := newTree(newHeap())
+	tr := newTree(newArena())
 	const rows = 50_000
 	for i := range rows {
 		putKey(&tr, number(i))
@@ -116,7 +116,7 @@ func TestTreeAppendsFillLeaves(t *testing.T) {
 	}
 }
 
-func TestTreeShrinksAsRowsGo(t *testing.T) {
+func TestTreeShrinksOnDelete(t *testing.T) {
 	const rows = 30_000
 	for name, order := range map[string]func(i int) int{
 		"from the left":  func(i int) int { return i },
@@ -124,7 +124,7 @@ func TestTreeShrinksAsRowsGo(t *testing.T) {
 		"spread":         func(i int) int { return i * 7919 % rows },
 	} {
 		t.Run(name, func(t *testing.T) {
-			tr := newTree(newHeap())
+			tr := newTree(newArena())
 			for i := range rows {
 				putKey(&tr, number(i))
 			}
@@ -152,19 +152,19 @@ func TestTreeShrinksAsRowsGo(t *testing.T) {
 }
 
 func TestTreeRandom(t *testing.T) {
-	for name, number := range map[string]func(int) []byte{"short": number, "spread": spread} {
-		t.Run(name, func(t *testing.T) { testTreeRandom(t, number) })
+	for name, chunkIndex := range map[string]func(int) []byte{"short": number, "spread": spread} {
+		t.Run(name, func(t *testing.T) { testTreeRandom(t, chunkIndex) })
 	}
 }
 
-func testTreeRandom(t *testing.T, number func(int) []byte) {
+func testTreeRandom(t *testing.T, chunkIndex func(int) []byte) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
-	tr, want := newTree(newHeap()), map[string]bool{}
+	tr, want := newTree(newArena()), map[string]bool{}
 	for phase := range 6 {
 		for range 12_000 {
-			key := number(r.IntN(30_000))
+			key := chunkIndex(r.IntN(30_000))
 			// Phases grow and shrink the tree in turn.
 			if grow := phase%2 == 0; r.IntN(10) < 8 == grow {
 				putKey(&tr, key)
@@ -184,10 +184,10 @@ func testTreeRandom(t *testing.T, number func(int) []byte) {
 				t.Fatalf("phase %d: key %x should be gone", phase, k)
 			}
 		}
-		l, i := tr.seek(number(15_000))
+		l, i := tr.seek(chunkIndex(15_000))
 		for ; l != nil && i == l.n; l, i = l.next, 0 {
 		}
-		if l != nil && fmt.Sprintf("%x", tr.keyOf(&l.rows[i])) < fmt.Sprintf("%x", number(15_000)) {
+		if l != nil && fmt.Sprintf("%x", tr.keyOf(&l.rows[i])) < fmt.Sprintf("%x", chunkIndex(15_000)) {
 			t.Fatalf("seek found %x, which is below the key", tr.keyOf(&l.rows[i]))
 		}
 	}

@@ -12,20 +12,20 @@ import (
 
 // blockRetention is the minimum time for which the arena blocks of a flushed memtable are kept for reuse.
 // They are returned to the OS within twice this time.
-const spareTime = 3 * time.Second
+const blockRetention = 3 * time.Second
 
 // freeScheduled is true while a call to freeBlocks is scheduled.
-var freeing atomic.Bool
+var freeScheduled atomic.Bool
 
 // freeBlocksLater schedules freeBlocks. It is called whenever memtables may have changed.
 func freeBlocksLater() {
-	if !freeing.Load() && !freeing.Swap(true) {
-		time.AfterFunc(spareTime, freeBlocks)
+	if !freeScheduled.Load() && !freeScheduled.Swap(true) {
+		time.AfterFunc(blockRetention, freeBlocks)
 	}
 }
 
 func freeBlocks() {
-	freeing.Store(false)
+	freeScheduled.Store(false)
 	if freeUnusedBlocks() > 0 {
 		freeBlocksLater()
 	}

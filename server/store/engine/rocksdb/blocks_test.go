@@ -5,7 +5,7 @@ package rocksdb
 import "testing"
 
 // A memtable's arena blocks are reused by the next memtable, and freed once none needs them.
-func TestBlocksServeAgain(t *testing.T) {
+func TestArenaBlocksAreReused(t *testing.T) {
 	e := openRocks(t, DefaultOptions(), t.TempDir())
 	const rows = 20_000
 	flush := func() {

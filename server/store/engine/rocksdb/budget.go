@@ -23,13 +23,13 @@ type Budget struct {
 	parts int
 	// refs counts the engines that are open or being opened. cache exists while refs is positive.
 	cache *grocksdb.Cache
-	users int
+	refs  int
 	// open maps each open engine to its Opener.
-	open map[*rocks]Opener
+	open map[*rocksEngine]Opener
 }
 
 // NewBudget returns a budget for one engine.
-func NewBudget() *Budget { return &Budget{parts: 1, open: map[*rocks]Opener{}} }
+func NewBudget() *Budget { return &Budget{parts: 1, open: map[*rocksEngine]Opener{}} }
 
 // minWriteBufferBytes matches the minimum that Options.Validate allows.
 const minWriteBufferBytes = 64 << 10
@@ -47,59 +47,59 @@ func (b *Budget) Divide(parts int) error {
 	b.parts = parts
 	var errs []error
 	for e, o := range b.open {
-		errs = append(errs, e.resize(o.part(parts)))
+		errs = append(errs, e.resize(o.share(parts)))
 	}
 	return errors.Join(errs...)
 }
 
 // share returns the options and compaction sizes of one engine when the budget is divided into the given
 // number of shares.
-func (o Opener) part(parts int) (Options, pieces) {
+func (o Opener) share(parts int) (Options, compactionSizes) {
 	o.Options.WriteBufferBytes = max(o.Options.WriteBufferBytes/int64(parts), minWriteBufferBytes)
-	return o.Options, piecesOn(o.VolumeBytes / int64(parts))
+	return o.Options, compactionSizesFor(o.VolumeBytes / int64(parts))
 }
 
 // acquire returns the number of shares and the block cache for an engine that is about to be opened. It must
 // be followed by register or release.
-func (b *Budget) use(o Options) (parts int, cache *grocksdb.Cache) {
+func (b *Budget) acquire(o Options) (parts int, cache *grocksdb.Cache) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.users++; b.users == 1 {
+	if b.refs++; b.refs == 1 {
 		b.cache = grocksdb.NewLRUCache(uint64(o.BlockCacheBytes))
 	}
 	return b.parts, b.cache
 }
 
 // register records an engine that was opened while the budget had the given number of shares.
-func (b *Budget) add(e *rocks, o Opener, parts int) error {
+func (b *Budget) register(e *rocksEngine, o Opener, parts int) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	e.budget, b.open[e] = b, o
 	if parts == b.parts {
 		return nil
 	}
-	return e.resize(o.part(b.parts)) // Divide was called meanwhile
+	return e.resize(o.share(b.parts)) // Divide was called meanwhile
 }
 
 // release records that an engine was closed. e is nil if the engine failed to open.
-func (b *Budget) leave(e *rocks) {
+func (b *Budget) release(e *rocksEngine) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.open, e)
-	if b.users--; b.users == 0 {
+	if b.refs--; b.refs == 0 {
 		b.cache.Destroy()
 	}
 }
 
 // resize changes the options of an open engine.
-func (e *rocks) resize(o Options, p pieces) error {
+func (e *rocksEngine) resize(o Options, p compactionSizes) error {
 	if !e.gate.enter() {
 		return nil // the engine is closed
 	}
 	defer e.gate.leave()
-	e.pieces.Store(&p)
+	e.compactionSizes.Store(&p)
 	var names, values []string
-	for name, value := range p.resizable(o) {
+	for name, value := range p.dynamicOptions(o) {
 		names, values = append(names, name), append(values, fmt.Sprint(value))
 	}
 	for _, cf := range e.cfs[1:] { // the default column family has no rows

@@ -15,7 +15,7 @@ import (
 func TestEnginesShareABudget(t *testing.T) {
 	b, o := NewBudget(), Opener{Options: DefaultOptions(), VolumeBytes: 64 << 30}
 	o.Budget = b
-	var engines []*rocks
+	var engines []*rocksEngine
 	var dirs []string
 	add := func() {
 		t.Helper()
@@ -24,7 +24,7 @@ func TestEnginesShareABudget(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		engines = append(engines, e.(*rocks))
+		engines = append(engines, e.(*rocksEngine))
 	}
 	add()
 	alone := fileOptions(t, dirs[0])
@@ -45,7 +45,7 @@ func TestEnginesShareABudget(t *testing.T) {
 	if _, _, err := engines[0].Get(engine.Revisions, []byte("000001")); err != nil {
 		t.Fatal(err)
 	}
-	usage := func(e *rocks) uint64 {
+	usage := func(e *rocksEngine) uint64 {
 		n, _ := e.db.GetIntPropertyCF("rocksdb.block-cache-usage", e.cfs[2])
 		return n
 	}
@@ -57,8 +57,8 @@ func TestEnginesShareABudget(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if b.users != 0 || len(b.open) != 0 {
-		t.Errorf("of closed engines the budget has %d, %d", b.users, len(b.open))
+	if b.refs != 0 || len(b.open) != 0 {
+		t.Errorf("of closed engines the budget has %d, %d", b.refs, len(b.open))
 	}
 	if err := b.Divide(1); err != nil {
 		t.Fatal(err)

@@ -20,7 +20,7 @@ import (
 
 // onSmallVolume opens an engine on its own volume and fills it with rows. reportedBytes is the volume size
 // that the engine is given.
-func onSmallVolume(t *testing.T, volumeMiB, rowsMiB int, told int64) (e engine.Engine, dir string) {
+func onSmallVolume(t *testing.T, volumeMiB, rowsMiB int, reportedBytes int64) (e engine.Engine, dir string) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("only root can mount a small volume")
@@ -32,7 +32,7 @@ func onSmallVolume(t *testing.T, volumeMiB, rowsMiB int, told int64) (e engine.E
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 	o := DefaultOptions()
 	o.WriteBufferBytes = 8 << 20
-	e, err := Opener{Options: o, VolumeBytes: told}.Open(filepath.Join(dir, "engine"))
+	e, err := Opener{Options: o, VolumeBytes: reportedBytes}.Open(filepath.Join(dir, "engine"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func fill(t *testing.T, e engine.Engine, from, to int) {
 	}
 }
 
-func roomMiB(t *testing.T, dir string) int {
+func freeMiB(t *testing.T, dir string) int {
 	t.Helper()
 	var s unix.Statfs_t
 	if err := unix.Statfs(dir, &s); err != nil {
@@ -70,15 +70,15 @@ func roomMiB(t *testing.T, dir string) int {
 
 // On a volume without space for a second copy, Defragment fails, leaves no files behind and keeps the engine
 // usable. The second attempt does start, because it is given a small rowBytes.
-func TestDefragmentWithoutRoom(t *testing.T) {
+func TestDefragmentWithoutFreeSpace(t *testing.T) {
 	e, dir := onSmallVolume(t, 160, 100, 0)
-	before := roomMiB(t, dir)
+	before := freeMiB(t, dir)
 	for _, rowBytes := range []int64{100 << 20, 0} {
 		err := e.Defragment(rowBytes)
-		if !errors.Is(err, engine.ErrNoRoom) || !strings.Contains(err.Error(), "MiB are missing") {
+		if !errors.Is(err, engine.ErrNoSpace) || !strings.Contains(err.Error(), "MiB are missing") {
 			t.Errorf("with %d bytes in use: %v", rowBytes, err)
 		}
-		if left := roomMiB(t, dir); left < before-1 {
+		if left := freeMiB(t, dir); left < before-1 {
 			t.Errorf("with %d bytes in use: %d MiB were free, now %d", rowBytes, before, left)
 		}
 	}
@@ -90,7 +90,7 @@ func TestDefragmentWithoutRoom(t *testing.T) {
 
 // An engine that knows that its volume is small compacts incrementally, without space for a second copy. It
 // reclaims the space of deleted rows that are spread over all keys.
-func TestDefragmentInPieces(t *testing.T) {
+func TestDefragmentIncrementally(t *testing.T) {
 	const volumeMiB, rowsMiB = 160, 100
 	e, dir := onSmallVolume(t, volumeMiB, rowsMiB, volumeMiB<<20)
 	b := engine.NewBatch()
@@ -101,8 +101,8 @@ func TestDefragmentInPieces(t *testing.T) {
 		t.Fatal(err)
 	}
 	const left = rowsMiB / 4 * 3
-	if room := roomMiB(t, dir); room > left {
-		t.Fatalf("%d MiB are free, a second copy fits", room)
+	if free := freeMiB(t, dir); free > left {
+		t.Fatalf("%d MiB are free, a second copy fits", free)
 	}
 	if err := e.Defragment(left << 20); err != nil {
 		t.Fatal(err)
@@ -114,7 +114,7 @@ func TestDefragmentInPieces(t *testing.T) {
 
 // Writes that outpace compactions stall. A compaction rewrites all level-0 files, and needs as much free
 // space again.
-func TestSoakFillLeavesRoom(t *testing.T) {
+func TestSoakFillLeavesFreeSpace(t *testing.T) {
 	const volumeMiB, rowsMiB = 160, 100
 	e, dir := onSmallVolume(t, volumeMiB, 0, volumeMiB<<20)
 	lowest, filled := volumeMiB, make(chan struct{})
@@ -126,7 +126,7 @@ func TestSoakFillLeavesRoom(t *testing.T) {
 				filling = false
 			case <-time.After(time.Millisecond):
 			}
-			lowest = min(lowest, roomMiB(t, dir))
+			lowest = min(lowest, freeMiB(t, dir))
 		}
 	})
 	fill(t, e, 0, rowsMiB)
@@ -139,7 +139,7 @@ func TestSoakFillLeavesRoom(t *testing.T) {
 
 // A slow reader, such as a snapshot being sent to a member, does not pin the files that Defragment has
 // replaced. A small volume cannot hold the data twice.
-func TestSoakDefragmentBesideSlowScan(t *testing.T) {
+func TestSoakDefragmentDuringSlowScan(t *testing.T) {
 	const volumeMiB, rowsMiB = 160, 100
 	e, _ := onSmallVolume(t, volumeMiB, rowsMiB, volumeMiB<<20)
 	snap, err := e.Snapshot()
@@ -167,7 +167,7 @@ func TestSoakDefragmentBesideSlowScan(t *testing.T) {
 }
 
 // Rows that were deleted count as free before RocksDB has dropped them.
-func TestSizeOfWhatIsLeft(t *testing.T) {
+func TestSizeExcludesDeletedRows(t *testing.T) {
 	e, _ := onSmallVolume(t, 400, 60, 0)
 	b := engine.NewBatch()
 	b.DeleteRange(engine.Revisions, []byte{3}, nil)

@@ -13,7 +13,7 @@ import (
 )
 
 // property returns a numeric RocksDB property of a space.
-func property(t *testing.T, e *rocks, s engine.Space, name string) (n int) {
+func property(t *testing.T, e *rocksEngine, s engine.Space, name string) (n int) {
 	t.Helper()
 	if _, err := fmt.Sscan(e.db.GetPropertyCF("rocksdb."+name, e.cfs[1+s]), &n); err != nil {
 		t.Fatalf("%s: %v", name, err)
@@ -87,7 +87,7 @@ func TestFlushesKeepTheirOrder(t *testing.T) {
 }
 
 // A flush may be requested while a compaction's flush is still queued.
-func TestFlushBesideCompaction(t *testing.T) {
+func TestFlushDuringCompaction(t *testing.T) {
 	o := DefaultOptions()
 	o.WriteBufferBytes = 64 << 10 // so that RocksDB flushes by itself, too
 	e := openRocks(t, o, t.TempDir())

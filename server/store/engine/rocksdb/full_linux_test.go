@@ -16,9 +16,9 @@ import (
 
 // After a flush has failed for lack of space, no later flush may report rows as durable if they are not: the
 // Raft log would be truncated, and a crash would lose them. In this test, space becomes available again soon.
-func TestSoakFlushAfterOneWithoutRoom(t *testing.T) {
+func TestSoakFlushAfterDiskFull(t *testing.T) {
 	small, dir := onSmallVolume(t, 160, 0, 0)
-	e := small.(*rocks)
+	e := small.(*rocksEngine)
 	r := rand.NewChaCha8([32]byte{})
 	rows := func(first, mib int) *engine.Batch {
 		b := engine.NewBatch()
@@ -36,7 +36,7 @@ func TestSoakFlushAfterOneWithoutRoom(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = unix.Fallocate(int(f.Fd()), 0, 0, int64(roomMiB(t, dir)-leftMiB)<<20)
+	err = unix.Fallocate(int(f.Fd()), 0, 0, int64(freeMiB(t, dir)-leftMiB)<<20)
 	if err := f.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -19,11 +19,11 @@ func (i Inspector) Open(dir string) (engine.Engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	work := filepath.Join(i.Scratch, filepath.Base(dir))
-	if err := stage(dir, work); err != nil {
+	workDir := filepath.Join(i.ScratchDir, filepath.Base(dir))
+	if err := stage(dir, workDir); err != nil {
 		return nil, fmt.Errorf("read the database in %s: %w", dir, err)
 	}
-	e, err := o.open(work, false)
+	e, err := o.open(workDir, false)
 	if err != nil {
 		return nil, fmt.Errorf("open RocksDB in %s: %w", dir, err)
 	}
@@ -35,8 +35,8 @@ func (i Inspector) Open(dir string) (engine.Engine, error) {
 
 // stage fills workDir with symlinks to the SST files in dir and copies of its other files. A missing
 // directory is treated as empty, as it is by a member.
-func stage(dir, work string) error {
-	if err := os.MkdirAll(work, 0o700); err != nil {
+func stage(dir, workDir string) error {
+	if err := os.MkdirAll(workDir, 0o700); err != nil {
 		return err
 	}
 	files, err := os.ReadDir(dir)
@@ -50,7 +50,7 @@ func stage(dir, work string) error {
 		return err
 	}
 	for _, f := range files {
-		from, to := filepath.Join(dir, f.Name()), filepath.Join(work, f.Name())
+		from, to := filepath.Join(dir, f.Name()), filepath.Join(workDir, f.Name())
 		if filepath.Ext(f.Name()) == ".sst" {
 			err = os.Symlink(from, to)
 		} else if f.Type().IsRegular() {

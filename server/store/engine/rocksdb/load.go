@@ -21,7 +21,7 @@ const loadChunkBytes = 256 << 10
 
 // Load writes SST files directly, bypassing the memtables, and ingests them in one step. Each part has its
 // own files and goroutine, because writing the files is most of the work.
-func (e *rocks) Load(s engine.Space, parts ...engine.Part) error {
+func (e *rocksEngine) Load(s engine.Space, parts ...engine.Part) error {
 	if err := checkSpace(s); err != nil {
 		return fmt.Errorf("load: %w", err)
 	}
@@ -29,9 +29,9 @@ func (e *rocks) Load(s engine.Space, parts ...engine.Part) error {
 		return engine.ErrClosed
 	}
 	defer e.gate.leave()
-	l := &load{loaders: make([]*loader, len(parts))}
+	l := &bulkLoad{loaders: make([]*partLoader, len(parts))}
 	for i := range parts {
-		l.loaders[i] = &loader{load: l, c: C.ms_load_open(e.h.db, e.h.cfs[s], C.size_t(i))}
+		l.loaders[i] = &partLoader{load: l, c: C.ms_load_open(e.h.db, e.h.cfs[s], C.size_t(i))}
 	}
 	defer l.close()
 	if err := l.run(parts); err != nil {
@@ -42,19 +42,19 @@ func (e *rocks) Load(s engine.Space, parts ...engine.Part) error {
 }
 
 // bulkLoad is the state of one call to Load.
-type load struct {
-	loaders []*loader
+type bulkLoad struct {
+	loaders []*partLoader
 	// failed is set when a part fails, so that the other parts stop early.
 	failed atomic.Bool
 }
 
-func (l *load) close() {
+func (l *bulkLoad) close() {
 	for _, part := range l.loaders {
 		C.ms_load_close(part.c)
 	}
 }
 
-func (l *load) run(parts []engine.Part) error {
+func (l *bulkLoad) run(parts []engine.Part) error {
 	errs := make([]error, len(parts))
 	var running sync.WaitGroup
 	for i, rows := range parts {
@@ -83,8 +83,8 @@ func (l *load) run(parts []engine.Part) error {
 }
 
 // partLoader writes the SST files of one part.
-type loader struct {
-	load *load
+type partLoader struct {
+	load *bulkLoad
 	c    unsafe.Pointer
 	// chunk buffers the rows to pass to RocksDB next, in the same encoding as scan results.
 	chunk []byte
@@ -93,7 +93,7 @@ type loader struct {
 // errOtherPart stops a part after another part has failed.
 var errOtherPart = errors.New("canceled because another part of the load failed")
 
-func (l *loader) fill(rows engine.Part) error {
+func (l *partLoader) fill(rows engine.Part) error {
 	l.chunk = make([]byte, 0, loadChunkBytes)
 	if err := rows(l.put); err != nil {
 		return err
@@ -106,7 +106,7 @@ func (l *loader) fill(rows engine.Part) error {
 	return takeError(text)
 }
 
-func (l *loader) put(key, value []byte) error {
+func (l *partLoader) put(key, value []byte) error {
 	if len(l.chunk) > 0 && len(l.chunk)+rowHeaderBytes+len(key)+len(value) > loadChunkBytes {
 		if err := l.write(); err != nil {
 			return err
@@ -119,7 +119,7 @@ func (l *loader) put(key, value []byte) error {
 }
 
 // write passes the buffered chunk to RocksDB.
-func (l *loader) write() error {
+func (l *partLoader) write() error {
 	if l.load.failed.Load() {
 		return errOtherPart
 	}

@@ -34,32 +34,32 @@ func (l *lookup) set(keys [][]byte) {
 }
 
 // minIteratorKeys is the minimum number of keys for which get tries an iterator first.
-const walkKeys = 16
+const minIteratorKeys = 16
 
 // get sets values[i] to the value of keys[i], as Reader.GetMany does.
 func (h *handle) get(s engine.Space, at view, keys, values [][]byte, mem *engine.Scratch) (done int, err error) {
 	l := lookups.Get().(*lookup)
 	defer lookups.Put(l)
-	if len(keys) >= walkKeys {
+	if len(keys) >= minIteratorKeys {
 		var bytes int
-		if done, bytes, err = h.walk(l, s, at, keys, values, mem); err != nil || bytes >= engine.ManyBytes {
+		if done, bytes, err = h.getByIterator(l, s, at, keys, values, mem); err != nil || bytes >= engine.MaxGetManyBytes {
 			return done, err
 		}
 	}
 	if done == len(keys) {
 		return done, nil
 	}
-	n, err := h.find(l, s, at, keys[done:], values[done:], mem)
+	n, err := h.multiGet(l, s, at, keys[done:], values[done:], mem)
 	return done + n, err
 }
 
 // multiGet does a point lookup for each key and returns the number of keys that it looked up. The values
 // share one allocation.
-func (h *handle) find(l *lookup, s engine.Space, at view, keys, values [][]byte, mem *engine.Scratch) (done int, err error) {
+func (h *handle) multiGet(l *lookup, s engine.Space, at view, keys, values [][]byte, mem *engine.Scratch) (done int, err error) {
 	l.set(keys)
 	var text *C.char
 	found := C.ms_get(h.db, h.cfs[s], unsafe.Pointer(at), chars(l.keys),
-		(*C.uint32_t)(unsafe.SliceData(l.lens)), C.size_t(len(keys)), engine.ManyBytes, (*C.int64_t)(unsafe.SliceData(l.values)), &text)
+		(*C.uint32_t)(unsafe.SliceData(l.lens)), C.size_t(len(keys)), engine.MaxGetManyBytes, (*C.int64_t)(unsafe.SliceData(l.values)), &text)
 	if text != nil {
 		return 0, takeError(text)
 	}
@@ -71,15 +71,15 @@ func (h *handle) find(l *lookup, s engine.Space, at view, keys, values [][]byte,
 		}
 		total += max(n, 0)
 	}
-	all := mem.Take(int(total))
+	all := mem.Alloc(int(total))
 	C.ms_take(found, chars(all))
-	cutValues(all, lens, values)
+	splitValues(all, lens, values)
 	return len(lens), nil
 }
 
 // splitValues slices all into values according to lens, and returns their total length. A negative length
 // means that the key does not exist.
-func cutValues(all []byte, lens []int64, values [][]byte) (sum int) {
+func splitValues(all []byte, lens []int64, values [][]byte) (sum int) {
 	for i, n := range lens {
 		if n < 0 {
 			values[i] = nil
@@ -95,17 +95,17 @@ const (
 	// initialIteratorBufferBytes is the size of the first value buffer of getByIterator. The values that fit
 	// determine the size of the next buffer, up to maxIteratorBufferBytes, because retaining one value
 	// retains the whole buffer.
-	firstWalkBytes = 2 << 10
-	maxWalkBytes   = 1 << 20
+	initialIteratorBufferBytes = 2 << 10
+	maxIteratorBufferBytes     = 1 << 20
 )
 
 // getByIterator looks up keys with an iterator as long as they are ascending and close together, up to
 // engine.MaxGetManyBytes. It returns the number of keys that it looked up and the total size of their values.
-func (h *handle) walk(l *lookup, s engine.Space, at view, keys, values [][]byte, mem *engine.Scratch) (done, bytes int, err error) {
-	size := firstWalkBytes
-	for done < len(keys) && bytes < engine.ManyBytes {
+func (h *handle) getByIterator(l *lookup, s engine.Space, at view, keys, values [][]byte, mem *engine.Scratch) (done, bytes int, err error) {
+	size := initialIteratorBufferBytes
+	for done < len(keys) && bytes < engine.MaxGetManyBytes {
 		l.set(keys[done:])
-		buf := mem.Take(size)
+		buf := mem.Alloc(size)
 		var text *C.char
 		var need C.size_t
 		n := int(C.ms_walk(h.db, h.cfs[s], unsafe.Pointer(at), chars(l.keys),
@@ -114,14 +114,14 @@ func (h *handle) walk(l *lookup, s engine.Space, at view, keys, values [][]byte,
 		if text != nil {
 			return done, bytes, takeError(text)
 		}
-		used := cutValues(buf, l.values[:n], values[done:])
+		used := splitValues(buf, l.values[:n], values[done:])
 		done, bytes = done+n, bytes+used
 		if need == 0 {
 			break
 		}
 		// The remaining values are probably of similar size. Add 1/16 for larger ones.
 		each := max(used/max(n, 1), int(need))
-		size = max(int(need), min(maxWalkBytes, (len(keys)-done)*(each+each/16+1)))
+		size = max(int(need), min(maxIteratorBufferBytes, (len(keys)-done)*(each+each/16+1)))
 	}
 	return done, bytes, nil
 }

@@ -11,14 +11,14 @@ import (
 )
 
 // Lookups do not step over all the rows that were deleted between two keys.
-func TestLookupsBesideDeletedRows(t *testing.T) {
+func TestLookupsSkipDeletedRows(t *testing.T) {
 	const rows = 300_000
 	e := openRocks(t, DefaultOptions(), t.TempDir())
 	putRows(t, e, rows)
-	keys, b := make([][]byte, 0, 2*walkKeys), engine.NewBatch()
+	keys, b := make([][]byte, 0, 2*minIteratorKeys), engine.NewBatch()
 	for i := range rows {
 		key := fmt.Appendf(nil, "%06d", i)
-		if i < walkKeys || i >= rows-walkKeys {
+		if i < minIteratorKeys || i >= rows-minIteratorKeys {
 			keys = append(keys, key)
 		} else {
 			b.Delete(engine.Revisions, key)
@@ -49,7 +49,7 @@ func TestLookupsBesideDeletedRows(t *testing.T) {
 func TestLookupsOfOldVersions(t *testing.T) {
 	const versions = 1000
 	e := openRocks(t, DefaultOptions(), t.TempDir())
-	keys := make([][]byte, walkKeys)
+	keys := make([][]byte, minIteratorKeys)
 	write := func(value string) {
 		t.Helper()
 		b := engine.NewBatch()

@@ -69,7 +69,7 @@ func checkManifest(dir string) error {
 	if info.Size() > maxManifestBytes {
 		return fmt.Errorf("%w: %s is too large: %d bytes", engine.ErrCorrupt, name, info.Size())
 	}
-	at, err := damagedRecord(f, info.Size())
+	at, err := findCorruptRecord(f, info.Size())
 	if err != nil {
 		return fmt.Errorf("read %s: %w", name, err)
 	}
@@ -82,7 +82,7 @@ func checkManifest(dir string) error {
 // findCorruptRecord returns the offset of the first invalid record that is not a torn tail, or a negative
 // number if there is none. It reads one block at a time, because manifests written by earlier versions can
 // reach 1 GiB.
-func damagedRecord(manifest io.Reader, sizeBytes int64) (int64, error) {
+func findCorruptRecord(manifest io.Reader, sizeBytes int64) (int64, error) {
 	buffer := make([]byte, manifestBlockBytes)
 	for begin := int64(0); begin < sizeBytes; begin += manifestBlockBytes {
 		block := buffer[:min(sizeBytes-begin, manifestBlockBytes)]
@@ -90,7 +90,7 @@ func damagedRecord(manifest io.Reader, sizeBytes int64) (int64, error) {
 			return 0, err
 		}
 		isLast := begin+manifestBlockBytes >= sizeBytes
-		if at := damagedInBlock(block, isLast); at >= 0 {
+		if at := findCorruptRecordInBlock(block, isLast); at >= 0 {
 			return begin + int64(at), nil
 		}
 	}
@@ -98,7 +98,7 @@ func damagedRecord(manifest io.Reader, sizeBytes int64) (int64, error) {
 }
 
 // findCorruptRecordInBlock is findCorruptRecord for a single block. Only the last block can have a torn tail.
-func damagedInBlock(block []byte, isLast bool) int {
+func findCorruptRecordInBlock(block []byte, isLast bool) int {
 	at := 0
 	for len(block)-at >= manifestHeaderBytes {
 		rest := block[at:]
@@ -107,7 +107,7 @@ func damagedInBlock(block []byte, isLast bool) int {
 			return at
 		}
 		if n > len(rest) {
-			if !isLast || tailIsDamaged(rest) {
+			if !isLast || isCorruptTail(rest) {
 				return at
 			}
 			return -1
@@ -121,11 +121,11 @@ func damagedInBlock(block []byte, isLast bool) int {
 // but invalid.
 func recordLength(block []byte) (n int, ok bool) {
 	n = manifestHeaderBytes + int(binary.LittleEndian.Uint16(block[4:]))
-	return n, n > len(block) || verifies(block, n)
+	return n, n > len(block) || isValidRecord(block, n)
 }
 
 // isValidRecord reports whether block starts with a valid record of n bytes.
-func verifies(block []byte, n int) bool {
+func isValidRecord(block []byte, n int) bool {
 	if n > len(block) || block[6] == 0 || block[6] > manifestTypes {
 		return false
 	}
@@ -135,15 +135,15 @@ func verifies(block []byte, n int) bool {
 
 // isCorruptTail reports whether a record that extends beyond the end of the file is corrupt rather than torn.
 // It is corrupt if flipping one bit of its length makes it valid, or if a valid record follows it.
-func tailIsDamaged(rest []byte) bool {
+func isCorruptTail(rest []byte) bool {
 	length := binary.LittleEndian.Uint16(rest[4:])
 	for bit := range 16 {
-		if verifies(rest, manifestHeaderBytes+int(length^1<<bit)) {
+		if isValidRecord(rest, manifestHeaderBytes+int(length^1<<bit)) {
 			return true
 		}
 	}
 	for i := 1; i+manifestHeaderBytes <= len(rest); i++ {
-		if n, _ := recordLength(rest[i:]); n <= len(rest)-i && verifies(rest[i:], n) {
+		if n, _ := recordLength(rest[i:]); n <= len(rest)-i && isValidRecord(rest[i:], n) {
 			return true
 		}
 	}

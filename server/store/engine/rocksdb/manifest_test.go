@@ -17,9 +17,9 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-func damagedAt(t *testing.T, manifest []byte) int64 {
+func corruptOffset(t *testing.T, manifest []byte) int64 {
 	t.Helper()
-	at, err := damagedRecord(bytes.NewReader(manifest), int64(len(manifest)))
+	at, err := findCorruptRecord(bytes.NewReader(manifest), int64(len(manifest)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func TestManifestDamageIsFound(t *testing.T) {
 	_, all := newest(t, filepath.Join(dir, "MANIFEST-*"))
 	for bit := range len(all) * 8 {
 		all[bit/8] ^= 1 << (bit % 8)
-		if damagedAt(t, all) < 0 {
+		if corruptOffset(t, all) < 0 {
 			t.Fatalf("bit %d of the manifest is not found", bit)
 		}
 		all[bit/8] ^= 1 << (bit % 8)
@@ -91,11 +91,11 @@ func TestManifestOfSeveralBlocks(t *testing.T) {
 		t.Fatal(err)
 	}
 	name, content := newest(t, filepath.Join(dir, "MANIFEST-*"))
-	if at := damagedAt(t, content); at >= 0 {
+	if at := corruptOffset(t, content); at >= 0 {
 		t.Fatalf("%s: a sound record at %d is called damaged", name, at)
 	}
 	content[5] ^= 0x40 // the first record's length: it seems to reach beyond the block
-	if at := damagedAt(t, content); at != 0 {
+	if at := corruptOffset(t, content); at != 0 {
 		t.Errorf("a damaged length in the first block: %d", at)
 	}
 	if err := readAll(dir); err != nil {

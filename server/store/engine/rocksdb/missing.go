@@ -19,7 +19,7 @@ func (o Opener) Open(string) (engine.Engine, error) {
 	if _, err := o.withDefaults(); err != nil {
 		return nil, err
 	}
-	return nil, errors.New("this binary was built without RocksDB: use the memory engine; " + HowToGet)
+	return nil, errors.New("this binary was built without RocksDB: use the memory engine; " + InstallHint)
 }
 
 // Open returns an error, because this binary was built without RocksDB.

@@ -36,7 +36,7 @@ func (o Opener) Open(dir string) (engine.Engine, error) {
 }
 
 // open opens the database. If autoCompact is false, automatic compactions are disabled.
-func (o Opener) open(dir string, compact bool) (*rocks, error) {
+func (o Opener) open(dir string, autoCompact bool) (*rocksEngine, error) {
 	if err := prepareDir(dir); err != nil {
 		return nil, err
 	}
@@ -47,35 +47,35 @@ func (o Opener) open(dir string, compact bool) (*rocks, error) {
 	if b == nil {
 		b = NewBudget()
 	}
-	parts, cache := b.use(o.Options)
-	e, err := o.openWith(dir, compact, parts, cache)
+	parts, cache := b.acquire(o.Options)
+	e, err := o.openWith(dir, autoCompact, parts, cache)
 	if err != nil {
-		b.leave(nil)
+		b.release(nil)
 		return nil, err
 	}
-	if err := b.add(e, o, parts); err != nil {
+	if err := b.register(e, o, parts); err != nil {
 		return nil, errors.Join(err, e.Close())
 	}
 	return e, nil
 }
 
 // openWith opens the database with one share of a budget that has the given number of shares.
-func (o Opener) openWith(dir string, compact bool, parts int, cache *grocksdb.Cache) (*rocks, error) {
-	part, p := o.part(parts)
+func (o Opener) openWith(dir string, autoCompact bool, parts int, cache *grocksdb.Cache) (*rocksEngine, error) {
+	part, p := o.share(parts)
 	s, err := newSettings(part, p, cache)
 	if err != nil {
 		return nil, err
 	}
 	defer s.destroy()
-	s.opts.SetDisableAutoCompactions(!compact)
+	s.opts.SetDisableAutoCompactions(!autoCompact)
 	if err := logTo(s.opts, o.Logger); err != nil {
 		return nil, err
 	}
 	families := []*grocksdb.Options{s.opts, s.opts, s.opts}
-	if err := outliveFullVolume(s.opts); err != nil {
+	if err := tolerateFullVolume(s.opts); err != nil {
 		return nil, err
 	}
-	writers, err := newWriters(s.opts)
+	barrier, err := newWriteBarrier(s.opts)
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +83,7 @@ func (o Opener) openWith(dir string, compact bool, parts int, cache *grocksdb.Ca
 	if err != nil {
 		return nil, openError(err)
 	}
-	e, err := newRocks(db, cfs, writers, p)
+	e, err := newRocksEngine(db, cfs, barrier, p)
 	if err != nil {
 		for _, cf := range cfs {
 			cf.Destroy()
@@ -121,8 +121,8 @@ func prepareDir(dir string) error {
 // openError translates an error from opening RocksDB.
 func openError(err error) error {
 	text := err.Error()
-	for _, sign := range []string{"While lock file", "lock hold by current process", "No locks available"} {
-		if strings.Contains(text, sign) {
+	for _, lockMessage := range []string{"While lock file", "lock hold by current process", "No locks available"} {
+		if strings.Contains(text, lockMessage) {
 			return fmt.Errorf("another process has the database open (%s)", text)
 		}
 	}
@@ -140,11 +140,11 @@ type settings struct {
 // become durable out of order.
 const fixedOptions = "avoid_flush_during_shutdown=true;max_background_flushes=1"
 
-func newSettings(o Options, p pieces, cache *grocksdb.Cache) (*settings, error) {
+func newSettings(o Options, p compactionSizes, cache *grocksdb.Cache) (*settings, error) {
 	base := grocksdb.NewDefaultOptions()
 	defer base.Destroy()
 	text := fixedOptions
-	for name, value := range p.resizable(o) {
+	for name, value := range p.dynamicOptions(o) {
 		text += fmt.Sprintf(";%s=%d", name, value)
 	}
 	opts, err := grocksdb.GetOptionsFromString(base, text)
@@ -153,7 +153,7 @@ func newSettings(o Options, p pieces, cache *grocksdb.Cache) (*settings, error) 
 	}
 	s := &settings{opts: opts, table: grocksdb.NewDefaultBlockBasedTableOptions()}
 	s.setTable(o, cache)
-	s.setKnobs(o)
+	s.setTunables(o)
 	s.setFixed()
 	return s, nil
 }
@@ -181,7 +181,7 @@ func (s *settings) setTable(o Options, cache *grocksdb.Cache) {
 	s.opts.SetBlockBasedTableFactory(s.table)
 }
 
-func (s *settings) setKnobs(o Options) {
+func (s *settings) setTunables(o Options) {
 	s.opts.SetMaxWriteBufferNumber(o.MaxWriteBufferNumber)
 	s.setJobs(o.MaxBackgroundJobs)
 	s.opts.SetCompression(map[Compression]grocksdb.CompressionType{
@@ -206,12 +206,12 @@ func (s *settings) setJobs(n int) {
 
 // manifestPreallocationBytes is how much space RocksDB preallocates for a manifest at a time. Every open
 // starts a new manifest, even on a nearly full volume. RocksDB's default is 4 MiB.
-const manifestStepBytes = 64 << 10
+const manifestPreallocationBytes = 64 << 10
 
 // manifestRolloverBytes is the size at which RocksDB starts a new manifest that lists only the live files. It
 // is enough for 20,000 files. RocksDB's default is 1 GiB, which does not fit on a small volume and would have
 // to be read at every start.
-const newManifestBytes = 4 << 20
+const manifestRolloverBytes = 4 << 20
 
 // setFixed sets the options that the contract of package engine depends on.
 func (s *settings) setFixed() {
@@ -222,8 +222,8 @@ func (s *settings) setFixed() {
 	s.opts.SetLevelCompactionDynamicLevelBytes(true)
 	s.opts.SetStatsDumpPeriodSec(0)
 	s.opts.SetStatsPersistPeriodSec(0)
-	s.opts.SetManifestPreallocationSize(manifestStepBytes)
-	s.opts.SetMaxManifestFileSize(newManifestBytes)
+	s.opts.SetManifestPreallocationSize(manifestPreallocationBytes)
+	s.opts.SetMaxManifestFileSize(manifestRolloverBytes)
 }
 
 func (s *settings) destroy() {

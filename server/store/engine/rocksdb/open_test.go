@@ -17,7 +17,7 @@ import (
 )
 
 // openRocks opens an engine that is closed at the end of the test.
-func openRocks(t *testing.T, o Options, dir string) *rocks {
+func openRocks(t *testing.T, o Options, dir string) *rocksEngine {
 	t.Helper()
 	e, err := Opener{Options: o}.Open(dir)
 	if err != nil {
@@ -28,7 +28,7 @@ func openRocks(t *testing.T, o Options, dir string) *rocks {
 			t.Errorf("close: %v", err)
 		}
 	})
-	return e.(*rocks)
+	return e.(*rocksEngine)
 }
 
 func putRows(t *testing.T, e engine.Engine, rows int) {
@@ -66,7 +66,7 @@ func fileOptions(t *testing.T, dir string) map[string]string {
 	return options
 }
 
-func TestKnobsArriveInRocksDB(t *testing.T) {
+func TestOptionsReachRocksDB(t *testing.T) {
 	dir := t.TempDir()
 	e := openRocks(t, Options{
 		BlockCacheBytes: 7 << 20, WriteBufferBytes: 3 << 20, MaxWriteBufferNumber: 5, MaxBackgroundJobs: 3,
@@ -275,7 +275,7 @@ func severalTables(t *testing.T, o Options) (dir string, tables []string) {
 
 // A scan that reaches a corrupt SST file returns an error, whatever the file's keys and level. It never stops
 // silently.
-func TestScanTellsOfEveryDamagedTable(t *testing.T) {
+func TestScanReportsEveryCorruptTable(t *testing.T) {
 	for name, trigger := range map[string]int{"level 0": 100, "deeper levels": 2} {
 		t.Run(name, func(t *testing.T) {
 			o := DefaultOptions()
@@ -303,7 +303,7 @@ func TestScanTellsOfEveryDamagedTable(t *testing.T) {
 }
 
 // A compaction of a corrupt SST file fails instead of continuing with the other files' rows.
-func TestCompactionTellsOfEveryDamagedTable(t *testing.T) {
+func TestCompactionReportsEveryCorruptTable(t *testing.T) {
 	for name, trigger := range map[string]int{"level 0": 100, "deeper levels": 2} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // RocksDB takes a second to close after that
@@ -352,20 +352,20 @@ func TestSizeIsMeasuredOnceASecond(t *testing.T) {
 	now, times := time.Unix(1000, 0), 0
 	c := sizeCache{
 		now: func() time.Time { return now },
-		measure: func(measured) measured {
+		measure: func(sizeStats) sizeStats {
 			times++
-			return measured{tableBytes: 60, memoryBytes: 40, otherBytes: 20, packing: 0.5, roomBytes: 340 + 64<<20, reserveBytes: 64 << 20}
+			return sizeStats{tableBytes: 60, memoryBytes: 40, otherBytes: 20, compressionRatio: 0.5, freeBytes: 340 + 64<<20, reserveBytes: 64 << 20}
 		},
 	}
 	check := func(wantMeasured int, want engine.Size) {
 		t.Helper()
-		if got := c.get().holding(60); got != want || times != wantMeasured {
+		if got := c.get().toSize(60); got != want || times != wantMeasured {
 			t.Errorf("got %+v after %d measurements, want %+v after %d", got, times, want, wantMeasured)
 		}
 	}
 	check(1, engine.Size{TotalBytes: 100, UsedBytes: 50, SpareBytes: 100})
 	c.added.Add(10)
-	now = now.Add(sizeAge)
+	now = now.Add(sizeCacheTTL)
 	check(1, engine.Size{TotalBytes: 110, UsedBytes: 50, SpareBytes: 93})
 	now = now.Add(1)
 	check(2, engine.Size{TotalBytes: 100, UsedBytes: 50, SpareBytes: 100})

@@ -44,9 +44,9 @@ type Inspector struct {
 	Opener
 	// ScratchDir is a directory that the caller owns. Error messages may name it instead of the database's
 	// directory.
-	Scratch string
+	ScratchDir string
 }
 
 // InstallHint tells users of a binary without RocksDB how to get one with it.
-const HowToGet = "to get RocksDB, install the package of a release, " +
+const InstallHint = "to get RocksDB, install the package of a release, " +
 	"or install RocksDB's development files (Debian: librocksdb-dev) and run make build"

@@ -66,29 +66,29 @@ func DefaultOptions() Options {
 // Validate returns an error that lists every invalid field, with its value and the allowed values.
 func (o Options) Validate() error {
 	errs := []error{
-		within("BlockCacheBytes", o.BlockCacheBytes, 1<<20, 1<<44),
-		within("WriteBufferBytes", o.WriteBufferBytes, 64<<10, 64<<30),
-		within("MaxWriteBufferNumber", int64(o.MaxWriteBufferNumber), 2, 64),
-		within("MaxBackgroundJobs", int64(o.MaxBackgroundJobs), 1, 256),
-		within("BloomBitsPerKey", int64(o.BloomBitsPerKey), 0, 32),
-		within("Level0FileNumCompactionTrigger", int64(o.Level0FileNumCompactionTrigger), 1, 10_000),
-		within("Level0SlowdownWritesTrigger", int64(o.Level0SlowdownWritesTrigger),
+		checkRange("BlockCacheBytes", o.BlockCacheBytes, 1<<20, 1<<44),
+		checkRange("WriteBufferBytes", o.WriteBufferBytes, 64<<10, 64<<30),
+		checkRange("MaxWriteBufferNumber", int64(o.MaxWriteBufferNumber), 2, 64),
+		checkRange("MaxBackgroundJobs", int64(o.MaxBackgroundJobs), 1, 256),
+		checkRange("BloomBitsPerKey", int64(o.BloomBitsPerKey), 0, 32),
+		checkRange("Level0FileNumCompactionTrigger", int64(o.Level0FileNumCompactionTrigger), 1, 10_000),
+		checkRange("Level0SlowdownWritesTrigger", int64(o.Level0SlowdownWritesTrigger),
 			int64(o.Level0FileNumCompactionTrigger), 100_000),
-		within("Level0StopWritesTrigger", int64(o.Level0StopWritesTrigger),
+		checkRange("Level0StopWritesTrigger", int64(o.Level0StopWritesTrigger),
 			int64(o.Level0SlowdownWritesTrigger), 1_000_000),
-		within("BytesPerSync", o.BytesPerSync, 0, 1<<30),
+		checkRange("BytesPerSync", o.BytesPerSync, 0, 1<<30),
 	}
 	if o.MaxOpenFiles != -1 {
-		errs = append(errs, within("MaxOpenFiles", int64(o.MaxOpenFiles), 64, 10_000_000))
+		errs = append(errs, checkRange("MaxOpenFiles", int64(o.MaxOpenFiles), 64, 10_000_000))
 	}
 	if !slices.Contains(compressions, o.Compression) {
 		errs = append(errs, fmt.Errorf("rocksdb option Compression is %q; allowed values are %s",
-			o.Compression, listed(compressions)))
+			o.Compression, joinCompressions(compressions)))
 	}
 	return errors.Join(errs...)
 }
 
-func within(field string, value, low, high int64) error {
+func checkRange(field string, value, low, high int64) error {
 	if value >= low && value <= high {
 		return nil
 	}
@@ -99,7 +99,7 @@ func within(field string, value, low, high int64) error {
 	return fmt.Errorf("rocksdb option %s is %d; allowed values are %s", field, value, allowed)
 }
 
-func listed(cs []Compression) string {
+func joinCompressions(cs []Compression) string {
 	names := make([]string, len(cs))
 	for i, c := range cs {
 		names[i] = string(c)

@@ -8,25 +8,25 @@ import (
 
 // maxGetManyKeys is the maximum number of keys that one GetMany call looks up. Their values are briefly in
 // memory twice, in RocksDB and in Go.
-const getManyKeys = 4096
+const maxGetManyKeys = 4096
 
 // Get reads the latest value of a key.
-func (e *rocks) Get(s engine.Space, key []byte) ([]byte, bool, error) {
+func (e *rocksEngine) Get(s engine.Space, key []byte) ([]byte, bool, error) {
 	return e.get(s, nil, key)
 }
 
 // GetMany reads several keys from one consistent view.
-func (e *rocks) GetMany(s engine.Space, keys, values [][]byte, mem *engine.Scratch) (int, error) {
+func (e *rocksEngine) GetMany(s engine.Space, keys, values [][]byte, mem *engine.Scratch) (int, error) {
 	return e.getMany(s, nil, keys, values, mem)
 }
 
 // Scan reads rows from one consistent view, because an iterator does not see later writes.
-func (e *rocks) Scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
+func (e *rocksEngine) Scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
 	return e.scan(s, nil, from, to, fn)
 }
 
 // Snapshot returns a view of the current state.
-func (e *rocks) Snapshot() (engine.Snapshot, error) {
+func (e *rocksEngine) Snapshot() (engine.Snapshot, error) {
 	if !e.gate.enter() {
 		return nil, engine.ErrClosed
 	}
@@ -38,13 +38,13 @@ func (e *rocks) Snapshot() (engine.Snapshot, error) {
 	return s, nil
 }
 
-func (e *rocks) get(s engine.Space, at view, key []byte) ([]byte, bool, error) {
+func (e *rocksEngine) get(s engine.Space, at view, key []byte) ([]byte, bool, error) {
 	var value [1][]byte
 	_, err := e.getMany(s, at, [][]byte{key}, value[:], nil)
 	return value[0], value[0] != nil, err
 }
 
-func (e *rocks) getMany(s engine.Space, at view, keys, values [][]byte, mem *engine.Scratch) (int, error) {
+func (e *rocksEngine) getMany(s engine.Space, at view, keys, values [][]byte, mem *engine.Scratch) (int, error) {
 	if err := checkSpace(s); err != nil {
 		return 0, err
 	}
@@ -52,11 +52,11 @@ func (e *rocks) getMany(s engine.Space, at view, keys, values [][]byte, mem *eng
 		return 0, engine.ErrClosed
 	}
 	defer e.gate.leave()
-	n := min(len(keys), getManyKeys)
+	n := min(len(keys), maxGetManyKeys)
 	return e.h.get(s, at, keys[:n], values[:n], mem)
 }
 
-func (e *rocks) scan(s engine.Space, at view, from, to []byte, fn func(key, value []byte) (bool, error)) error {
+func (e *rocksEngine) scan(s engine.Space, at view, from, to []byte, fn func(key, value []byte) (bool, error)) error {
 	if err := checkSpace(s); err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (e *rocks) scan(s engine.Space, at view, from, to []byte, fn func(key, valu
 
 // snapshot implements engine.Snapshot.
 type snapshot struct {
-	e  *rocks
+	e  *rocksEngine
 	at view
 	// gate makes Close wait for in-flight reads before it releases the snapshot.
 	gate gate

@@ -14,14 +14,14 @@ import (
 )
 
 // rocksEngine implements engine.Engine.
-type rocks struct {
+type rocksEngine struct {
 	db  *grocksdb.DB
 	cfs []*grocksdb.ColumnFamilyHandle
 	h   handle
 	// budget is shared with the member's other engines. compactionSizes changes whenever the budget is
 	// divided.
-	budget *Budget
-	pieces atomic.Pointer[pieces]
+	budget          *Budget
+	compactionSizes atomic.Pointer[compactionSizes]
 	// gate makes Close wait for in-flight calls before it frees the database.
 	gate gate
 	// closing is set before the gate closes, so that defragmentation and scans stop early.
@@ -35,9 +35,9 @@ type rocks struct {
 	snapshots map[*snapshot]struct{}
 }
 
-func newRocks(db *grocksdb.DB, cfs []*grocksdb.ColumnFamilyHandle, w writers, p pieces) (*rocks, error) {
-	e := &rocks{db: db, cfs: cfs, gate: newGate(), snapshots: map[*snapshot]struct{}{}}
-	e.pieces.Store(&p)
+func newRocksEngine(db *grocksdb.DB, cfs []*grocksdb.ColumnFamilyHandle, w writeBarrier, p compactionSizes) (*rocksEngine, error) {
+	e := &rocksEngine{db: db, cfs: cfs, gate: newGate(), snapshots: map[*snapshot]struct{}{}}
+	e.compactionSizes.Store(&p)
 	for s, cf := range cfs[1:] {
 		e.batch.families[s] = cf.ID()
 	}
@@ -50,7 +50,7 @@ func newRocks(db *grocksdb.DB, cfs []*grocksdb.ColumnFamilyHandle, w writers, p 
 }
 
 // Apply writes a batch with a single call into RocksDB, bypassing RocksDB's WAL.
-func (e *rocks) Apply(b *engine.Batch) error {
+func (e *rocksEngine) Apply(b *engine.Batch) error {
 	if !e.gate.enter() {
 		return engine.ErrClosed
 	}
@@ -68,7 +68,7 @@ func (e *rocks) Apply(b *engine.Batch) error {
 }
 
 // Flush atomically writes the memtables of both spaces to SST files.
-func (e *rocks) Flush() error {
+func (e *rocksEngine) Flush() error {
 	if !e.gate.enter() {
 		return engine.ErrClosed
 	}
@@ -80,18 +80,18 @@ func (e *rocks) Flush() error {
 }
 
 // FlushCostBytes returns 0, because a flush writes only the new rows.
-func (e *rocks) FlushCostBytes() int64 { return 0 }
+func (e *rocksEngine) FlushCostBytes() int64 { return 0 }
 
 // InMemory returns false. RocksDB has a block cache, but lookups in it are comparatively slow.
-func (e *rocks) InMemory() bool { return false }
+func (e *rocksEngine) InMemory() bool { return false }
 
 // Close waits for in-flight calls, releases the snapshots and closes the database. It does not flush, because
 // the Raft log has the unflushed rows.
-func (e *rocks) Close() error {
+func (e *rocksEngine) Close() error {
 	if e.closing.Swap(true) {
 		return engine.ErrClosed
 	}
-	e.h.endCompactions()
+	e.h.cancelCompactions()
 	e.gate.close()
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -103,7 +103,7 @@ func (e *rocks) Close() error {
 		cf.Destroy()
 	}
 	e.db.Close()
-	e.budget.leave(e)
+	e.budget.release(e)
 	return nil
 }
 

@@ -40,24 +40,24 @@ type handle struct {
 	// cfs holds the column families of the spaces, followed by the default one. A flush must include all of
 	// them: RocksDB 7.8 aborts if a queued flush has more column families than the next one.
 	cfs     [engine.SpaceCount + 1]*C.rocksdb_column_family_handle_t
-	writers writers
+	writers writeBarrier
 }
 
 // writeBarrier blocks writes while a manual compaction starts its flush.
-type writers unsafe.Pointer
+type writeBarrier unsafe.Pointer
 
 // newWriteBarrier returns the write barrier of the database that is next opened with opts.
-func newWriters(opts *grocksdb.Options) (writers, error) {
+func newWriteBarrier(opts *grocksdb.Options) (writeBarrier, error) {
 	c := (*C.rocksdb_options_t)(cPointer(opts))
 	if c == nil {
 		return nil, errors.New("grocksdb.Options has no field named c")
 	}
-	return writers(C.ms_writers(c)), nil
+	return writeBarrier(C.ms_writers(c)), nil
 }
 
 // newHandle extracts the C pointers from unexported fields of the grocksdb objects. The database is still
 // closed through grocksdb.
-func newHandle(db *grocksdb.DB, cfs []*grocksdb.ColumnFamilyHandle, w writers) (h handle, err error) {
+func newHandle(db *grocksdb.DB, cfs []*grocksdb.ColumnFamilyHandle, w writeBarrier) (h handle, err error) {
 	h.writers = w
 	if h.db = (*C.rocksdb_t)(cPointer(db)); h.db == nil {
 		return h, errors.New("grocksdb.DB has no field named c")
@@ -122,29 +122,29 @@ func (h *handle) verify() error {
 }
 
 // compactionResult is the outcome of a manual compaction.
-type compactionEnd int
+type compactionResult int
 
 const (
 	// compactionCanceled means that the volume's free space fell below the reserve.
-	compactionCanceled compactionEnd = C.MS_CANCELED
+	compactionCanceled compactionResult = C.MS_CANCELED
 	// compactionRefused means that RocksDB ran out of space, in this or an earlier compaction.
-	compactionRefused compactionEnd = C.MS_REFUSED
+	compactionRefused compactionResult = C.MS_REFUSED
 )
 
-func (h *handle) compact(s engine.Space, reserve int64) (compactionEnd, error) {
+func (h *handle) compact(s engine.Space, reserve int64) (compactionResult, error) {
 	var text *C.char
 	end := C.ms_compact(h.db, unsafe.Pointer(h.writers), &h.cfs[0], C.size_t(len(h.cfs)), C.size_t(s),
 		C.uint64_t(reserve), &text)
-	return compactionEnd(end), takeError(text)
+	return compactionResult(end), takeError(text)
 }
 
-func (h *handle) endCompactions() { C.ms_cancel_compactions(h.db) }
+func (h *handle) cancelCompactions() { C.ms_cancel_compactions(h.db) }
 
 // freeBytes returns the free space of the volume.
-func (h *handle) room() int64 { return int64(min(uint64(C.ms_free_space(h.db)), math.MaxInt64)) }
+func (h *handle) freeBytes() int64 { return int64(min(uint64(C.ms_free_space(h.db)), math.MaxInt64)) }
 
 // compressionRatio returns the ratio of SST file size to row size in a space.
-func (h *handle) packing(s engine.Space) float64 {
+func (h *handle) compressionRatio(s engine.Space) float64 {
 	var rows, packed C.uint64_t
 	C.ms_table_sizes(h.db, h.cfs[s], &rows, &packed)
 	if rows == 0 {

@@ -11,58 +11,58 @@ import (
 )
 
 // sizeStats holds the size statistics that RocksDB reports.
-type measured struct {
+type sizeStats struct {
 	// tableBytes and memoryBytes are the sizes of the SST files and of the memtables.
 	tableBytes, memoryBytes int64
 	// otherBytes is the size of everything except the Revisions space.
 	otherBytes int64
 	// compressionRatio is the size of the SST files divided by the size of the revisions in them. It is less
 	// than 1 if the data compresses.
-	packing float64
+	compressionRatio float64
 	// freeBytes is the free space of the volume, and reserveBytes is the part of it that rows must not use.
-	roomBytes, reserveBytes int64
+	freeBytes, reserveBytes int64
 }
 
 // toSize returns the engine size, given rowBytes of live revisions. RocksDB does not know that number,
 // because it counts a deleted row until a compaction removes it.
-func (m measured) holding(rowBytes int64) engine.Size {
+func (m sizeStats) toSize(rowBytes int64) engine.Size {
 	total := m.tableBytes + m.memoryBytes
 	return engine.Size{
 		TotalBytes: total,
-		UsedBytes:  min(total, m.otherBytes+int64(float64(rowBytes)*m.packing)),
+		UsedBytes:  min(total, m.otherBytes+int64(float64(rowBytes)*m.compressionRatio)),
 		// A written byte occupies space three times: in the WAL, in an SST file, and in another SST file
 		// during compaction. The memtables have yet to be written.
-		SpareBytes: max(m.roomBytes-m.memoryBytes-m.reserveBytes, 0) / 3,
+		SpareBytes: max(m.freeBytes-m.memoryBytes-m.reserveBytes, 0) / 3,
 	}
 }
 
 // sizeCache caches the last measured size and adds the bytes written since. Measuring takes a RocksDB lock,
 // which is too slow to do on every request.
 type sizeCache struct {
-	measure func(last measured) measured
+	measure func(last sizeStats) sizeStats
 	now     func() time.Time
 	// added counts the bytes applied since the last measurement.
 	added atomic.Int64
 
 	mu sync.Mutex
 	// last and measuredAt are the last measurement and its time. They are guarded by mu.
-	last measured
-	at   time.Time
+	last       sizeStats
+	measuredAt time.Time
 }
 
 // sizeCacheTTL is how long a measurement is reused.
-const sizeAge = time.Second
+const sizeCacheTTL = time.Second
 
-func (c *sizeCache) get() measured {
+func (c *sizeCache) get() sizeStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if now := c.now(); c.at.IsZero() || now.Sub(c.at) > sizeAge {
+	if now := c.now(); c.measuredAt.IsZero() || now.Sub(c.measuredAt) > sizeCacheTTL {
 		c.added.Store(0)
-		c.last, c.at = c.measure(c.last), now
+		c.last, c.measuredAt = c.measure(c.last), now
 	}
 	m, added := c.last, c.added.Load()
 	m.memoryBytes += added
-	m.roomBytes -= added // the WAL has grown by the same amount
+	m.freeBytes -= added // the WAL has grown by the same amount
 	return m
 }
 
@@ -70,20 +70,20 @@ func (c *sizeCache) get() measured {
 func (c *sizeCache) expire() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.at = time.Time{}
+	c.measuredAt = time.Time{}
 }
 
 // Size returns the size of the SST files and memtables, measured at most a second ago.
-func (e *rocks) Size(rowBytes int64) engine.Size {
+func (e *rocksEngine) Size(rowBytes int64) engine.Size {
 	if !e.gate.enter() {
 		return engine.Size{}
 	}
 	defer e.gate.leave()
-	return e.sizes.get().holding(rowBytes)
+	return e.sizes.get().toSize(rowBytes)
 }
 
-func (e *rocks) measure(last measured) measured {
-	m := measured{packing: last.packing, roomBytes: e.h.room(), reserveBytes: e.pieces.Load().reserveBytes}
+func (e *rocksEngine) measure(last sizeStats) sizeStats {
+	m := sizeStats{compressionRatio: last.compressionRatio, freeBytes: e.h.freeBytes(), reserveBytes: e.compactionSizes.Load().reserveBytes}
 	for i, cf := range e.cfs {
 		property := func(name string) int64 {
 			n, _ := e.db.GetIntPropertyCF("rocksdb."+name, cf) // 0 if the property is unavailable
@@ -97,8 +97,8 @@ func (e *rocks) measure(last measured) measured {
 		}
 	}
 	// compressionRatio reads the properties of all SST files, which is slow if there are thousands.
-	if change := m.tableBytes - last.tableBytes; m.packing == 0 || max(change, -change) > last.tableBytes/10 {
-		m.packing = e.h.packing(engine.Revisions)
+	if change := m.tableBytes - last.tableBytes; m.compressionRatio == 0 || max(change, -change) > last.tableBytes/10 {
+		m.compressionRatio = e.h.compressionRatio(engine.Revisions)
 	}
 	return m
 }

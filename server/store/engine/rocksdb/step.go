@@ -14,7 +14,7 @@ import (
 
 // ScanStep implements engine.Engine. RocksDB has to skip over deleted rows until their SST files are
 // compacted, which costs as much as reading them.
-func (e *rocks) ScanStep(s engine.Space, from, to []byte, maxRows int, fn func(key, value []byte) error) (next []byte, err error) {
+func (e *rocksEngine) ScanStep(s engine.Space, from, to []byte, maxRows int, fn func(key, value []byte) error) (next []byte, err error) {
 	if err := checkSpace(s); err != nil {
 		return nil, err
 	}
@@ -28,7 +28,7 @@ func (e *rocks) ScanStep(s engine.Space, from, to []byte, maxRows int, fn func(k
 	pooled := scanBuffers.Get().(*[]byte)
 	defer scanBuffers.Put(pooled)
 	for buf, bytes := *pooled, 0; ; {
-		part, looked, err := e.h.scanStep(s, from, to, buf, maxRows)
+		part, examined, err := e.h.scanStep(s, from, to, buf, maxRows)
 		if err != nil {
 			return nil, err
 		}
@@ -41,27 +41,27 @@ func (e *rocks) ScanStep(s engine.Space, from, to []byte, maxRows int, fn func(k
 			}
 			bytes += len(key) + len(value)
 		}
-		maxRows -= looked
-		if from = part.next; from == nil || maxRows <= 0 || bytes >= engine.StepBytes {
+		maxRows -= examined
+		if from = part.next; from == nil || maxRows <= 0 || bytes >= engine.MaxScanStepBytes {
 			return from, nil
 		}
-		if part.need > len(buf) {
-			buf = make([]byte, part.need)
+		if part.neededBytes > len(buf) {
+			buf = make([]byte, part.neededBytes)
 		}
 	}
 }
 
 // scanStepResult is the result of one call to scanStep.
-type scanned struct {
+type scanStepResult struct {
 	rows int
 	// next is the key to resume from, or nil at the end. neededBytes is the size of its row if that did not
 	// fit in the buffer, and 0 otherwise.
-	next []byte
-	need int
+	next        []byte
+	neededBytes int
 }
 
 // scanStep reads rows into buf and also returns the number of rows that it examined.
-func (h *handle) scanStep(s engine.Space, from, to, buf []byte, maxLooks int) (r scanned, looked int, err error) {
+func (h *handle) scanStep(s engine.Space, from, to, buf []byte, maxLooks int) (r scanStepResult, examined int, err error) {
 	toChars := chars(to)
 	if to == nil {
 		toChars = nil
@@ -75,6 +75,6 @@ func (h *handle) scanStep(s engine.Space, from, to, buf []byte, maxLooks int) (r
 		r.next = C.GoBytes(unsafe.Pointer(next), C.int(nextLen))
 		C.free(unsafe.Pointer(next))
 	}
-	r.need = int(need)
+	r.neededBytes = int(need)
 	return r, int(looks), takeError(text)
 }

@@ -102,9 +102,9 @@ func (w *batchBuilder) add(tag byte, s engine.Space, parts ...[]byte) {
 
 // shrink releases the buffer after an unusually large batch.
 func (w *batchBuilder) shrink() {
-	if cap(w.rep) > keptBatchBytes {
+	if cap(w.rep) > maxRetainedBatchBytes {
 		w.rep = nil
 	}
 }
 
-const keptBatchBytes = 4 << 20
+const maxRetainedBatchBytes = 4 << 20

@@ -18,8 +18,8 @@ const (
 	arenaFirstLen = 2 << 10
 	// A block of at least standaloneLen bytes is allocated outside the chunks, as is every block once there
 	// are arenaChunks chunks (8 GiB). Its ref is standaloneBit plus a slab index.
-	ownLen = 16 << 10
-	ownBit = 1 << 31
+	standaloneLen = 16 << 10
+	standaloneBit = 1 << 31
 )
 
 // ref addresses a block in an arena. It is chunk << arenaChunkBits | offset in units, or standaloneBit | the
@@ -36,13 +36,13 @@ type arena struct {
 	maxChunks int
 	// freeLists holds the head of the free list for each size class. A free block starts with the ref of the
 	// next free block.
-	holes map[int]ref
-	own   slab[[]byte, [256][]byte]
+	freeLists  map[int]ref
+	standalone slab[[]byte, [256][]byte]
 }
 
 func newArena() arena {
 	// The first unit stays unused, because 0 is the nil ref.
-	return arena{chunks: [][]byte{make([]byte, arenaFirstLen)}, next: arenaUnit, maxChunks: arenaChunks, holes: map[int]ref{}}
+	return arena{chunks: [][]byte{make([]byte, arenaFirstLen)}, next: arenaUnit, maxChunks: arenaChunks, freeLists: map[int]ref{}}
 }
 
 // blockLen rounds a length up to its size class. Classes are an eighth of a power of two apart, and at least
@@ -58,16 +58,16 @@ func blockLen(n int) int {
 // alloc returns a block of n > 0 bytes whose contents are undefined.
 func (a *arena) alloc(n int) (ref, []byte) {
 	size := blockLen(n)
-	if r := a.holes[size]; r != 0 {
+	if r := a.freeLists[size]; r != 0 {
 		b := a.bytes(r, n)
-		a.holes[size] = ref(binary.LittleEndian.Uint32(a.from(r)))
+		a.freeLists[size] = ref(binary.LittleEndian.Uint32(a.from(r)))
 		return r, b
 	}
-	if size >= ownLen || !a.makeRoom(size) {
-		id := a.own.add()
+	if size >= standaloneLen || !a.ensureCapacity(size) {
+		id := a.standalone.add()
 		b := make([]byte, size)
-		*a.own.at(id) = b
-		return ownBit | ref(id), b[:n]
+		*a.standalone.at(id) = b
+		return standaloneBit | ref(id), b[:n]
 	}
 	r := ref((len(a.chunks)-1)<<arenaChunkBits | a.next/arenaUnit)
 	a.next += size
@@ -76,7 +76,7 @@ func (a *arena) alloc(n int) (ref, []byte) {
 
 // ensureCapacity adds a chunk if the last one cannot hold size more bytes. It returns false if the arena
 // already has the maximum number of chunks.
-func (a *arena) makeRoom(size int) bool {
+func (a *arena) ensureCapacity(size int) bool {
 	last := len(a.chunks[len(a.chunks)-1])
 	if a.next+size <= last {
 		return true
@@ -94,19 +94,19 @@ func (a *arena) bytes(r ref, n int) []byte { return a.from(r)[:n:n] }
 
 // from returns the memory from r to the end of its chunk.
 func (a *arena) from(r ref) []byte {
-	if r&ownBit != 0 {
-		return *a.own.at(uint32(r &^ ownBit))
+	if r&standaloneBit != 0 {
+		return *a.standalone.at(uint32(r &^ standaloneBit))
 	}
 	return a.chunks[r>>arenaChunkBits][int(r&(1<<arenaChunkBits-1))*arenaUnit:]
 }
 
 // free releases a block of n bytes.
 func (a *arena) free(r ref, n int) {
-	if r&ownBit != 0 {
-		a.own.drop(uint32(r &^ ownBit))
+	if r&standaloneBit != 0 {
+		a.standalone.drop(uint32(r &^ standaloneBit))
 		return
 	}
 	size := blockLen(n)
-	binary.LittleEndian.PutUint32(a.from(r), uint32(a.holes[size]))
-	a.holes[size] = r
+	binary.LittleEndian.PutUint32(a.from(r), uint32(a.freeLists[size]))
+	a.freeLists[size] = r
 }

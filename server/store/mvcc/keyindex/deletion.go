@@ -6,7 +6,7 @@ import (
 )
 
 // LargeDelete is a range delete whose keys get their tombstones later; see BeginLargeDelete.
-type Deletion struct {
+type LargeDelete struct {
 	// From and To bound the range. A nil To is unbounded.
 	From, To []byte
 	// Lease, if nonzero, restricts the delete to the keys attached to that lease. The delete's revision then
@@ -20,8 +20,8 @@ type Deletion struct {
 
 // pendingDelete is a LargeDelete in progress. A key that has no tombstone yet is called pending: its record
 // is still live, but the tree already marks it as deleted.
-type unfinished struct {
-	Deletion
+type pendingDelete struct {
+	LargeDelete
 	// ids holds the deleted keys in order. No key before position next is pending.
 	ids  []ID
 	next int
@@ -40,7 +40,7 @@ type Tombstone struct {
 //
 // The caller must add the tombstones with AddTombstones, and must call AddTombstoneIfPending before putting a
 // key. It must not remove any revision until EndLargeDelete.
-func (x *Index) BeginDeletion(d Deletion, ids []ID) {
+func (x *Index) BeginLargeDelete(d LargeDelete, ids []ID) {
 	if int64(len(ids))*VisitsPerLookup >= x.Count(d.From, d.To) {
 		x.tree.clearUnder(x.tree.root, x.tree.height, d.From, d.To, ids)
 	} else {
@@ -48,18 +48,18 @@ func (x *Index) BeginDeletion(d Deletion, ids []ID) {
 			x.tree.setLive(x.scratchKey(id), false)
 		}
 	}
-	x.deletions = append(x.deletions, &unfinished{Deletion: d, ids: ids})
+	x.pendingDeletes = append(x.pendingDeletes, &pendingDelete{LargeDelete: d, ids: ids})
 }
 
 // ResumeLargeDelete is like BeginLargeDelete for an index rebuilt from stored rows, which may already include
 // some of the tombstones and later revisions. It returns the number of keys that the delete covers.
-func (x *Index) ResumeDeletion(d Deletion) (keys int) {
+func (x *Index) ResumeLargeDelete(d LargeDelete) (keys int) {
 	var ids, pending []ID
 	x.Ascend(d.From, d.To, func(id ID, live bool) bool {
 		r := x.record(id)
 		switch {
 		case r.newest().Before(d.First):
-			if live && x.hasLeaseOf(&d, id) {
+			if live && x.matchesLease(&d, id) {
 				ids, pending = append(ids, id), append(pending, id)
 			}
 		case x.wasDeletedBy(&d, r):
@@ -70,29 +70,29 @@ func (x *Index) ResumeDeletion(d Deletion) (keys int) {
 	for _, id := range pending {
 		x.tree.setLive(x.scratchKey(id), false)
 	}
-	x.deletions = append(x.deletions, &unfinished{Deletion: d, ids: ids})
+	x.pendingDeletes = append(x.pendingDeletes, &pendingDelete{LargeDelete: d, ids: ids})
 	return len(ids)
 }
 
 // matchesLease reports whether a key passes the delete's lease filter, if it has one.
-func (x *Index) hasLeaseOf(d *Deletion, id ID) bool {
-	return d.Lease == 0 || x.leases.of(id) == d.Lease
+func (x *Index) matchesLease(d *LargeDelete, id ID) bool {
+	return d.Lease == 0 || x.leases.get(id) == d.Lease
 }
 
 // wasDeletedBy reports whether d deleted a key. The key must be in d's range and have a revision at or after
 // d.First.
-func (x *Index) wasDeletedBy(d *Deletion, r *keyRecord) bool {
+func (x *Index) wasDeletedBy(d *LargeDelete, r *keyRecord) bool {
 	if d.Lease != 0 { // the key's old lease is unknown, but the delete is the only change in its revision
-		n := x.keys.upTo(r, d.First.Main)
+		n := x.keys.countUpTo(r, d.First.Main)
 		return n > 0 && x.keys.revision(r, n-1).Main == d.First.Main
 	}
-	_, wasLive := x.keys.before(r, d.First)
+	_, wasLive := x.keys.revisionBefore(r, d.First)
 	return wasLive
 }
 
 // FirstPendingRev returns the first main revision at or after rev with an unfinished large delete, or 0.
-func (x *Index) NextDeletion(rev int64) int64 {
-	for _, d := range x.deletions {
+func (x *Index) FirstPendingRev(rev int64) int64 {
+	for _, d := range x.pendingDeletes {
 		if d.First.Main >= rev {
 			return d.First.Main
 		}
@@ -102,22 +102,22 @@ func (x *Index) NextDeletion(rev int64) int64 {
 
 // AddTombstones processes up to n more keys of the oldest large delete and appends their tombstones to dst.
 // If complete is true, none of its keys is pending any more, and the caller must call EndLargeDelete.
-func (x *Index) AddTombstones(dst []Tombstone, n int) (added []Tombstone, of Deletion, complete bool) {
-	d := x.deletions[0]
+func (x *Index) AddTombstones(dst []Tombstone, n int) (added []Tombstone, oldest LargeDelete, complete bool) {
+	d := x.pendingDeletes[0]
 	for end := min(d.next+n, len(d.ids)); d.next < end; d.next++ {
 		if x.record(d.ids[d.next]).newest().Before(d.First) { // otherwise a put has already written the tombstone
 			dst = append(dst, x.addTombstone(d, d.next))
 		}
 	}
-	return dst, d.Deletion, d.next == len(d.ids)
+	return dst, d.LargeDelete, d.next == len(d.ids)
 }
 
 // EndLargeDelete removes the oldest large delete.
-func (x *Index) EndDeletion() { x.deletions = slices.Delete(x.deletions, 0, 1) }
+func (x *Index) EndLargeDelete() { x.pendingDeletes = slices.Delete(x.pendingDeletes, 0, 1) }
 
 // AddTombstoneIfPending adds the tombstone of a pending key, and reports whether the key was pending.
-func (x *Index) AddTombstoneOf(key []byte) (Tombstone, bool) {
-	if len(x.deletions) == 0 {
+func (x *Index) AddTombstoneIfPending(key []byte) (Tombstone, bool) {
+	if len(x.pendingDeletes) == 0 {
 		return Tombstone{}, false
 	}
 	d := x.pendingIn(x.Find(key))
@@ -129,8 +129,8 @@ func (x *Index) AddTombstoneOf(key []byte) (Tombstone, bool) {
 }
 
 // addTombstone adds the tombstone of the i-th key of a large delete.
-func (x *Index) addTombstone(d *unfinished, i int) Tombstone {
-	t := Tombstone{ID: d.ids[i], At: d.First, Lease: x.leases.of(d.ids[i])}
+func (x *Index) addTombstone(d *pendingDelete, i int) Tombstone {
+	t := Tombstone{ID: d.ids[i], At: d.First, Lease: x.leases.get(d.ids[i])}
 	t.At.Sub += uint32(i)
 	x.keys.push(x.record(t.ID), t.At, 0, 0)
 	x.leases.set(t.ID, 0)
@@ -138,13 +138,13 @@ func (x *Index) addTombstone(d *unfinished, i int) Tombstone {
 }
 
 // pendingIn returns the large delete in which a key is pending, or nil.
-func (x *Index) pendingIn(id ID) *unfinished {
-	if len(x.deletions) == 0 || id == 0 || !x.record(id).live() {
+func (x *Index) pendingIn(id ID) *pendingDelete {
+	if len(x.pendingDeletes) == 0 || id == 0 || !x.record(id).live() {
 		return nil
 	}
 	newest := x.record(id).newest()
-	for _, d := range x.deletions {
-		if newest.Before(d.First) && x.hasLeaseOf(&d.Deletion, id) && x.keys.compare(id, d.From) >= 0 && (d.To == nil || x.keys.compare(id, d.To) < 0) {
+	for _, d := range x.pendingDeletes {
+		if newest.Before(d.First) && x.matchesLease(&d.LargeDelete, id) && x.keys.compare(id, d.From) >= 0 && (d.To == nil || x.keys.compare(id, d.To) < 0) {
 			return d
 		}
 	}
@@ -155,7 +155,7 @@ func (x *Index) pendingIn(id ID) *unfinished {
 // may continue with keys of later subtrees.
 func (t *tree) clearUnder(node uint32, height int, from, to []byte, ids []ID) (n int) {
 	if height == 0 {
-		l := t.changing(node)
+		l := t.mutableLeaf(node)
 		for live := l.live; live != 0 && n < len(ids); live &= live - 1 {
 			if i := bits.TrailingZeros64(live); l.ids[i] == ids[n] {
 				l.live &^= 1 << i
@@ -164,7 +164,7 @@ func (t *tree) clearUnder(node uint32, height int, from, to []byte, ids []ID) (n
 		}
 		return n
 	}
-	b := t.changingBranch(node)
+	b := t.mutableBranch(node)
 	t.eachLiveChild(b, from, to, func(i int, from, to []byte) bool {
 		cleared := t.clearUnder(b.children[i], height-1, from, to, ids[n:])
 		b.live[i] -= uint32(cleared)

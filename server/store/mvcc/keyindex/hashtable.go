@@ -36,7 +36,7 @@ type hashTable struct {
 func newHashTable() hashTable { return hashTable{chunks: []*[bucketChunkLen]uint32{{}}, n: 1} }
 
 // reserve sizes an empty table for the given number of records.
-func (t *hashTable) expect(records uint32) {
+func (t *hashTable) reserve(records uint32) {
 	for t.n < records {
 		t.addBucket()
 	}
@@ -73,13 +73,13 @@ func (t *hashTable) nextSplit() uint32 { return t.n &^ (1 << (bits.Len32(t.n) - 
 
 // link inserts a record into the hash table, and splits a bucket if there are more records than buckets.
 func (x *Index) link(id ID, r *keyRecord, h uint64) {
-	x.chain(id, r, h)
+	x.prependToChain(id, r, h)
 	if x.Len() > int(x.table.n) {
 		x.splitBucket()
 	}
 }
 
-func (x *Index) chain(id ID, r *keyRecord, h uint64) {
+func (x *Index) prependToChain(id ID, r *keyRecord, h uint64) {
 	first := x.table.chainOf(h)
 	r.next, *first = *first, linkTo(id, h)
 }

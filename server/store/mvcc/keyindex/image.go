@@ -29,15 +29,15 @@ import (
 // CRC-32C of the preceding fields, and a block's crc that of its size and keys. sum is the CRC-32C of all
 // block crcs.
 const (
-	imageMagic   = "MSINDEX\n"
-	imageVersion = 1
+	checkpointMagic   = "MSINDEX\n"
+	checkpointVersion = 1
 
-	imageHeaderBytes = 60
-	blockHeaderBytes = 8
+	checkpointHeaderBytes = 60
+	blockHeaderBytes      = 8
 	// A block ends once it reaches checkpointBlockBytes. Its last key may extend it up to
 	// maxCheckpointBlockBytes.
-	imageBlockBytes    = 256 << 10
-	maxImageBlockBytes = 64 << 20
+	checkpointBlockBytes    = 256 << 10
+	maxCheckpointBlockBytes = 64 << 20
 
 	flagTombstone = 1
 	flagSub       = 2
@@ -47,17 +47,17 @@ const (
 
 var (
 	// ErrCheckpointMismatch means that a checkpoint is intact but does not match the stored rows.
-	ErrNoImage = errors.New("mvcc: the index checkpoint does not match the stored data")
+	ErrCheckpointMismatch = errors.New("mvcc: the index checkpoint does not match the stored data")
 	// ErrCheckpointCorrupt means that a checkpoint is truncated, malformed or fails its checksums.
-	ErrImageDamaged = errors.New("mvcc: the index checkpoint is corrupt")
+	ErrCheckpointCorrupt = errors.New("mvcc: the index checkpoint is corrupt")
 	// ErrKeyHistoryTooLarge means that a key with its revisions does not fit into a checkpoint block.
-	ErrLongKey = errors.New("mvcc: the history of a key is too large for an index checkpoint")
+	ErrKeyHistoryTooLarge = errors.New("mvcc: the history of a key is too large for an index checkpoint")
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // CheckpointHeader identifies the state that a checkpoint was taken of.
-type ImageHeader struct {
+type CheckpointHeader struct {
 	Prefix uint32
 	// AppliedIndex and AppliedTerm identify the last applied Raft entry.
 	AppliedIndex, AppliedTerm uint64
@@ -67,11 +67,11 @@ type ImageHeader struct {
 }
 
 // Keys returns the number of keys in the checkpoint, capped at maxExpectedKeys.
-func (h ImageHeader) Keys() int { return int(min(h.keys, maxExpectedKeys)) }
+func (h CheckpointHeader) Keys() int { return int(min(h.keys, maxExpectedKeys)) }
 
-func (h ImageHeader) encode() []byte {
-	b := append([]byte(nil), imageMagic...)
-	b = binary.LittleEndian.AppendUint32(b, imageVersion)
+func (h CheckpointHeader) encode() []byte {
+	b := append([]byte(nil), checkpointMagic...)
+	b = binary.LittleEndian.AppendUint32(b, checkpointVersion)
 	b = binary.LittleEndian.AppendUint32(b, h.Prefix)
 	for _, v := range []uint64{h.AppliedIndex, h.AppliedTerm, uint64(h.Revision), uint64(h.CompactRevision), h.keys} {
 		b = binary.LittleEndian.AppendUint64(b, v)
@@ -79,74 +79,74 @@ func (h ImageHeader) encode() []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-func decodeImageHeader(b []byte) (h ImageHeader, err error) {
-	if string(b[:8]) != imageMagic || crc32.Checksum(b[:imageHeaderBytes-4], castagnoli) != binary.LittleEndian.Uint32(b[imageHeaderBytes-4:]) {
-		return h, fmt.Errorf("offset 0: %w: invalid header", ErrImageDamaged)
+func decodeCheckpointHeader(b []byte) (h CheckpointHeader, err error) {
+	if string(b[:8]) != checkpointMagic || crc32.Checksum(b[:checkpointHeaderBytes-4], castagnoli) != binary.LittleEndian.Uint32(b[checkpointHeaderBytes-4:]) {
+		return h, fmt.Errorf("offset 0: %w: invalid header", ErrCheckpointCorrupt)
 	}
-	if v := binary.LittleEndian.Uint32(b[8:]); v != imageVersion {
-		return h, fmt.Errorf("%w: unsupported format version %d", ErrNoImage, v)
+	if v := binary.LittleEndian.Uint32(b[8:]); v != checkpointVersion {
+		return h, fmt.Errorf("%w: unsupported format version %d", ErrCheckpointMismatch, v)
 	}
 	at := func(offset int) uint64 { return binary.LittleEndian.Uint64(b[offset:]) }
-	return ImageHeader{
+	return CheckpointHeader{
 		Prefix: binary.LittleEndian.Uint32(b[12:]), AppliedIndex: at(16), AppliedTerm: at(24),
 		Revision: int64(at(32)), CompactRevision: int64(at(40)), keys: at(48),
 	}, nil
 }
 
 // blockWriter writes the blocks and the trailer of a checkpoint.
-type imageWriter struct {
+type blockWriter struct {
 	w io.Writer
 	// block is the block being filled, including space for its header. last is the last key in it.
 	block, last []byte
 	sum         uint32
 }
 
-func newImageWriter(w io.Writer) *imageWriter {
-	iw := &imageWriter{w: w}
+func newBlockWriter(w io.Writer) *blockWriter {
+	iw := &blockWriter{w: w}
 	iw.reset()
 	return iw
 }
 
-func (w *imageWriter) reset() {
+func (w *blockWriter) reset() {
 	w.block, w.last = append(w.block[:0], make([]byte, blockHeaderBytes)...), w.last[:0]
 }
 
-func (w *imageWriter) key(k *imageKey) error {
+func (w *blockWriter) writeKey(k *keyEntry) error {
 	w.block = k.appendTo(w.block, w.last)
 	w.last = append(w.last[:0], k.key...)
 	return w.add(nil, true)
 }
 
 // beginKey appends a key without its older revisions to part, which the caller later passes to add.
-func (w *imageWriter) begin(part []byte, k *imageKey, older int) []byte {
+func (w *blockWriter) beginKey(part []byte, k *keyEntry, older int) []byte {
 	part = k.appendNewest(part, w.last, older)
 	w.last = append(w.last[:0], k.key...)
 	return part
 }
 
 // add appends encoded keys to the block. complete is false if the last key continues in the next part.
-func (w *imageWriter) add(part []byte, whole bool) error {
+func (w *blockWriter) add(part []byte, complete bool) error {
 	w.block = append(w.block, part...)
-	if whole && len(w.block) >= imageBlockBytes {
+	if complete && len(w.block) >= checkpointBlockBytes {
 		return w.flush()
 	}
 	return w.checkSize()
 }
 
-func (w *imageWriter) checkSize() error {
-	if size := len(w.block) - blockHeaderBytes; size > maxImageBlockBytes {
-		return fmt.Errorf("%w: it needs %d bytes, the limit is %d", ErrLongKey, size, maxImageBlockBytes)
+func (w *blockWriter) checkSize() error {
+	if size := len(w.block) - blockHeaderBytes; size > maxCheckpointBlockBytes {
+		return fmt.Errorf("%w: it needs %d bytes, the limit is %d", ErrKeyHistoryTooLarge, size, maxCheckpointBlockBytes)
 	}
 	return nil
 }
 
 // flush writes the current block and starts a new one.
-func (w *imageWriter) flush() error {
+func (w *blockWriter) flush() error {
 	if err := w.checkSize(); err != nil {
 		return err
 	}
 	binary.LittleEndian.PutUint32(w.block, uint32(len(w.block)-blockHeaderBytes))
-	crc := imageCRC(w.block[:4], w.block[blockHeaderBytes:])
+	crc := blockCRC(w.block[:4], w.block[blockHeaderBytes:])
 	binary.LittleEndian.PutUint32(w.block[4:], crc)
 	w.sum = addCRC(w.sum, crc)
 	_, err := w.w.Write(w.block)
@@ -154,7 +154,7 @@ func (w *imageWriter) flush() error {
 	return err
 }
 
-func (w *imageWriter) end() error {
+func (w *blockWriter) end() error {
 	if len(w.block) > blockHeaderBytes {
 		if err := w.flush(); err != nil {
 			return err
@@ -165,7 +165,7 @@ func (w *imageWriter) end() error {
 }
 
 // blockCRC returns the checksum of a block.
-func imageCRC(size, keys []byte) uint32 {
+func blockCRC(size, keys []byte) uint32 {
 	return crc32.Update(crc32.Checksum(size, castagnoli), castagnoli, keys)
 }
 

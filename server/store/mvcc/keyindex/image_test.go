@@ -75,14 +75,14 @@ func restored(rows []row) *Index {
 	return x
 }
 
-func headerOf(rev int64) ImageHeader {
-	return ImageHeader{Prefix: 1, AppliedIndex: 77, AppliedTerm: 5, Revision: rev, CompactRevision: -1}
+func headerOf(rev int64) CheckpointHeader {
+	return CheckpointHeader{Prefix: 1, AppliedIndex: 77, AppliedTerm: 5, Revision: rev, CompactRevision: -1}
 }
 
 func imageOf(t testing.TB, x *Index, rev int64) []byte {
 	t.Helper()
 	var f memoryFile
-	m := NewImager(&f, headerOf(rev))
+	m := NewCheckpointWriter(&f, headerOf(rev))
 	for more := true; more; {
 		more = m.Read(x, 100)
 		if err := m.Write(); err != nil {
@@ -95,12 +95,12 @@ func imageOf(t testing.TB, x *Index, rev int64) []byte {
 	return f.data
 }
 
-func readImage(image io.Reader) (*Index, error) {
-	h, err := ReadImageHeader(image)
+func readImage(checkpoint io.Reader) (*Index, error) {
+	h, err := ReadCheckpointHeader(checkpoint)
 	if err != nil {
 		return nil, err
 	}
-	return ReadImage(image, h)
+	return ReadCheckpoint(checkpoint, h)
 }
 
 // memoryFile takes what WriteSorted writes.
@@ -115,7 +115,7 @@ func (f *memoryFile) WriteAt(b []byte, at int64) (int, error) {
 
 // sortedCheckpoint returns the checkpoint that sorters build from rows, with at most runLen rows per run and
 // four runs per sorter. It also returns the leases of live keys.
-func sortedImage(t testing.TB, rows []row, rev int64, runLen int) ([]byte, map[int64]bool) {
+func sortedCheckpoint(t testing.TB, rows []row, rev int64, runLen int) ([]byte, map[int64]bool) {
 	t.Helper()
 	sorters := []*Sorter{{}}
 	for i, r := range rows {
@@ -158,9 +158,9 @@ func sortedIndex(t testing.TB, rows []row, runLen int) *Index {
 
 // An index is the same whether it is built by changes, from the resulting rows or from a checkpoint, and a
 // Sorter builds the same checkpoint from the rows.
-func TestImage(t *testing.T) { testImage(t, 0, 5) }
+func TestCheckpoint(t *testing.T) { testImage(t, 0, 5) }
 
-func TestSoakImage(t *testing.T) { testImage(t, 5, 40) }
+func TestSoakCheckpoint(t *testing.T) { testImage(t, 5, 40) }
 
 func testImage(t *testing.T, firstSeed, endSeed uint64) {
 	for seed := firstSeed; seed < endSeed; seed++ {
@@ -168,8 +168,8 @@ func testImage(t *testing.T, firstSeed, endSeed uint64) {
 		if err := x.Compare(restored(rows)); err != nil {
 			t.Fatalf("seed %d: the index of the rows differs: %v", seed, err)
 		}
-		image := imageOf(t, x, rev)
-		read, err := readImage(bytes.NewReader(image))
+		checkpoint := imageOf(t, x, rev)
+		read, err := readImage(bytes.NewReader(checkpoint))
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
@@ -183,9 +183,9 @@ func testImage(t *testing.T, firstSeed, endSeed uint64) {
 				t.Fatalf("seed %d, runs of %d rows: the index of the sorted rows differs: %v", seed, runLen, err)
 			}
 			checkBlocks(t, sorted)
-			got, leases := sortedImage(t, rows, rev, runLen)
-			if !bytes.Equal(got, image) {
-				t.Fatalf("seed %d, runs of %d rows: the image differs: %d and %d bytes", seed, runLen, len(got), len(image))
+			got, leases := sortedCheckpoint(t, rows, rev, runLen)
+			if !bytes.Equal(got, checkpoint) {
+				t.Fatalf("seed %d, runs of %d rows: the image differs: %d and %d bytes", seed, runLen, len(got), len(checkpoint))
 			}
 			want := map[int64]bool{}
 			for _, id := range x.AppendLive(nil, nil, nil) {
@@ -200,7 +200,7 @@ func testImage(t *testing.T, firstSeed, endSeed uint64) {
 }
 
 // One block's keys are put into the index while the next blocks are read.
-func TestImageOfManyBlocks(t *testing.T) {
+func TestCheckpointWithManyBlocks(t *testing.T) {
 	r := rand.New(rand.NewPCG(8, 8))
 	x, rev := New(), int64(1)
 	change := func(x *Index, key []byte, at Revision, lease int64) {
@@ -215,11 +215,11 @@ func TestImageOfManyBlocks(t *testing.T) {
 		rev++
 		change(x, fmt.Appendf(nil, "%.*s/%x", r.IntN(20), "/registry/namespaces", r.Uint64()>>r.IntN(50)), Revision{Main: rev}, r.Int64N(50)/49)
 	}
-	image := imageOf(t, x, rev)
-	if len(image) < 3*imageBlockBytes {
-		t.Fatalf("the image has %d bytes", len(image))
+	checkpoint := imageOf(t, x, rev)
+	if len(checkpoint) < 3*checkpointBlockBytes {
+		t.Fatalf("the image has %d bytes", len(checkpoint))
 	}
-	read, err := readImage(bytes.NewReader(image))
+	read, err := readImage(bytes.NewReader(checkpoint))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -238,39 +238,39 @@ func TestImageOfManyBlocks(t *testing.T) {
 	}
 	checkBlocks(t, read)
 
-	image[len(image)-imageBlockBytes/2] ^= 1
-	if _, err := readImage(bytes.NewReader(image)); !errors.Is(err, ErrImageDamaged) {
+	checkpoint[len(checkpoint)-checkpointBlockBytes/2] ^= 1
+	if _, err := readImage(bytes.NewReader(checkpoint)); !errors.Is(err, ErrCheckpointCorrupt) {
 		t.Errorf("a bit is flipped in the last blocks: %v", err)
 	}
 }
 
 // Every bit flip, every truncation and a trailing byte are detected.
-func TestImageDamaged(t *testing.T) {
+func TestCheckpointCorruption(t *testing.T) {
 	x, _, rev := changedIndex(3, 60)
-	image := imageOf(t, x, rev)
-	wantDamaged := func(what string, image []byte) {
+	checkpoint := imageOf(t, x, rev)
+	wantDamaged := func(what string, checkpoint []byte) {
 		t.Helper()
-		if _, err := readImage(bytes.NewReader(image)); !errors.Is(err, ErrImageDamaged) {
+		if _, err := readImage(bytes.NewReader(checkpoint)); !errors.Is(err, ErrCheckpointCorrupt) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	for bit := range len(image) * 8 {
-		image[bit/8] ^= 1 << (bit % 8)
-		wantDamaged(fmt.Sprintf("bit %d", bit), image)
-		image[bit/8] ^= 1 << (bit % 8)
+	for bit := range len(checkpoint) * 8 {
+		checkpoint[bit/8] ^= 1 << (bit % 8)
+		wantDamaged(fmt.Sprintf("bit %d", bit), checkpoint)
+		checkpoint[bit/8] ^= 1 << (bit % 8)
 	}
-	for n := range image {
-		wantDamaged(fmt.Sprintf("the first %d bytes", n), image[:n])
+	for n := range checkpoint {
+		wantDamaged(fmt.Sprintf("the first %d bytes", n), checkpoint[:n])
 	}
-	wantDamaged("a byte too many", append(bytes.Clone(image), 0))
+	wantDamaged("a byte too many", append(bytes.Clone(checkpoint), 0))
 }
 
-func TestImageOfALaterVersion(t *testing.T) {
+func TestCheckpointOfNewerVersion(t *testing.T) {
 	x, _, rev := changedIndex(4, 10)
-	image := imageOf(t, x, rev)
-	binary.LittleEndian.PutUint32(image[8:], imageVersion+1)
-	binary.LittleEndian.PutUint32(image[imageHeaderBytes-4:], crc32.Checksum(image[:imageHeaderBytes-4], castagnoli))
-	if _, err := ReadImageHeader(bytes.NewReader(image)); !errors.Is(err, ErrNoImage) {
+	checkpoint := imageOf(t, x, rev)
+	binary.LittleEndian.PutUint32(checkpoint[8:], checkpointVersion+1)
+	binary.LittleEndian.PutUint32(checkpoint[checkpointHeaderBytes-4:], crc32.Checksum(checkpoint[:checkpointHeaderBytes-4], castagnoli))
+	if _, err := ReadCheckpointHeader(bytes.NewReader(checkpoint)); !errors.Is(err, ErrCheckpointMismatch) {
 		t.Error(err)
 	}
 }
@@ -279,22 +279,22 @@ func TestImageOfALaterVersion(t *testing.T) {
 // panic, and an index that is read must be whole.
 func FuzzImage(f *testing.F) {
 	x, _, rev := changedIndex(2, 40)
-	image := imageOf(f, x, rev)
-	f.Add(image[imageHeaderBytes+blockHeaderBytes:len(image)-blockHeaderBytes], uint64(x.Len()))
+	checkpoint := imageOf(f, x, rev)
+	f.Add(checkpoint[checkpointHeaderBytes+blockHeaderBytes:len(checkpoint)-blockHeaderBytes], uint64(x.Len()))
 	f.Add([]byte{0, 1, 'a', 0, 2, 0, 1, 0, 1, 'b', 1, 3}, uint64(2))
 	f.Fuzz(func(t *testing.T, keys []byte, count uint64) {
 		var b bytes.Buffer
 		h := headerOf(rev)
 		h.keys = count % 1000
 		b.Write(h.encode())
-		w := newImageWriter(&b)
+		w := newBlockWriter(&b)
 		w.block = append(w.block, keys...)
 		if err := w.end(); err != nil {
 			t.Skip(err)
 		}
 		read, err := readImage(&b)
 		if err != nil {
-			if !errors.Is(err, ErrImageDamaged) {
+			if !errors.Is(err, ErrCheckpointCorrupt) {
 				t.Fatal(err)
 			}
 			return
@@ -335,17 +335,17 @@ func TestCountPublished(t *testing.T) {
 }
 
 // A checkpoint is written in steps of n revisions, even if one key has more. Its bytes do not depend on n.
-func TestImageIsReadInParts(t *testing.T) {
+func TestCheckpointIsWrittenInSteps(t *testing.T) {
 	const keys, revisions = 10, 100
 	x := New()
 	for rev := range int64(keys * revisions) {
 		x.Put([]byte{'a' + byte(rev%keys)}, Revision{Main: 2 + rev}, 0)
 	}
 	x.Publish()
-	image := imageOf(t, x, 2+keys*revisions)
+	checkpoint := imageOf(t, x, 2+keys*revisions)
 	for _, n := range []int{1, revisions / 4, revisions, 2 * revisions} {
 		var f memoryFile
-		m, reads := NewImager(&f, headerOf(2+keys*revisions)), 0
+		m, reads := NewCheckpointWriter(&f, headerOf(2+keys*revisions)), 0
 		for more := true; more; reads++ {
 			more = m.Read(x, n)
 			if err := m.Write(); err != nil {
@@ -355,7 +355,7 @@ func TestImageIsReadInParts(t *testing.T) {
 		if want := keys * revisions / n; reads != want {
 			t.Errorf("%d revisions at a time: there are %d parts, want %d", n, reads, want)
 		}
-		if err := m.End(); err != nil || !bytes.Equal(f.data, image) {
+		if err := m.End(); err != nil || !bytes.Equal(f.data, checkpoint) {
 			t.Errorf("%d revisions at a time: the image is another one, %v", n, err)
 		}
 	}
@@ -363,7 +363,7 @@ func TestImageIsReadInParts(t *testing.T) {
 
 // BenchmarkCheckpointLongHistory also reports the longest time that writers are blocked while one key has
 // millions of revisions.
-func BenchmarkImageOfALongHistory(b *testing.B) {
+func BenchmarkCheckpointLongHistory(b *testing.B) {
 	const revisions = 4_000_000
 	x := New()
 	for rev := range int64(revisions) {
@@ -372,7 +372,7 @@ func BenchmarkImageOfALongHistory(b *testing.B) {
 	x.Publish()
 	wait := time.Hour // the minimum of all runs, because the CPU is shared
 	for b.Loop() {
-		m := NewImager(&memoryFile{}, headerOf(2+revisions))
+		m := NewCheckpointWriter(&memoryFile{}, headerOf(2+revisions))
 		longest := time.Duration(0)
 		for more := true; more; {
 			began := time.Now()

@@ -7,7 +7,7 @@ import (
 )
 
 // keyEntry is a key with its revisions, as stored in a checkpoint.
-type imageKey struct {
+type keyEntry struct {
 	key    []byte
 	newest Revision
 	// created, version and lease are set for a live key.
@@ -17,7 +17,7 @@ type imageKey struct {
 }
 
 // appendTo appends the encoded entry. last is the previous key, or nil at the start of a block.
-func (k *imageKey) appendTo(b, last []byte) []byte {
+func (k *keyEntry) appendTo(b, last []byte) []byte {
 	b = k.appendNewest(b, last, len(k.older))
 	newer := k.newest.Main
 	for _, at := range k.older {
@@ -28,7 +28,7 @@ func (k *imageKey) appendTo(b, last []byte) []byte {
 }
 
 // appendNewest appends the entry without its older revisions, whose number is older.
-func (k *imageKey) appendNewest(b, last []byte, older int) []byte {
+func (k *keyEntry) appendNewest(b, last []byte, older int) []byte {
 	shared := commonPrefix(last, k.key)
 	b = binary.AppendUvarint(b, uint64(shared))
 	b = binary.AppendUvarint(b, uint64(len(k.key)-shared))
@@ -61,7 +61,7 @@ func appendOlder(b []byte, newer int64, at Revision) []byte {
 	return binary.AppendUvarint(b, sub)
 }
 
-func (k *imageKey) flags(older int) (flags byte) {
+func (k *keyEntry) flags(older int) (flags byte) {
 	if k.newest.Tombstone {
 		flags |= flagTombstone
 	}
@@ -79,17 +79,17 @@ func (k *imageKey) flags(older int) (flags byte) {
 
 // entryDecoder decodes key entries. It sets failed on the first error, after which its results are
 // meaningless.
-type imageDecoder struct {
-	rest []byte
-	bad  bool
+type entryDecoder struct {
+	rest   []byte
+	failed bool
 }
 
 // next decodes the next entry into k. Unless first is set, k must hold the previous entry, and the new key
 // must be greater.
-func (d *imageDecoder) next(k *imageKey, first bool) {
+func (d *entryDecoder) next(k *keyEntry, first bool) {
 	shared := d.length(len(k.key))
 	rest := d.take(d.length(len(d.rest)))
-	d.bad = d.bad || !first && bytes.Compare(k.key[shared:], rest) >= 0
+	d.failed = d.failed || !first && bytes.Compare(k.key[shared:], rest) >= 0
 	k.key = append(k.key[:shared], rest...)
 	flags := d.byte()
 	k.newest = Revision{Main: d.int(), Tombstone: flags&flagTombstone != 0}
@@ -109,18 +109,18 @@ func (d *imageDecoder) next(k *imageKey, first bool) {
 }
 
 // older reads the revisions before the newest.
-func (d *imageDecoder) older(k *imageKey) {
+func (d *entryDecoder) older(k *keyEntry) {
 	newer := k.newest
-	for n := d.length(len(d.rest)); n > 0 && !d.bad; n-- {
+	for n := d.length(len(d.rest)); n > 0 && !d.failed; n-- {
 		back, sub := d.int(), d.int()
 		at := Revision{Main: newer.Main - back, Sub: uint32(sub >> 1), Tombstone: sub&1 != 0}
-		d.bad = d.bad || at.Main < 0 || sub>>1 > MaxSub || !at.Before(newer)
+		d.failed = d.failed || at.Main < 0 || sub>>1 > MaxSub || !at.Before(newer)
 		k.older = append(k.older, at)
 		newer = at
 	}
 }
 
-func (d *imageDecoder) uvarint() uint64 {
+func (d *entryDecoder) uvarint() uint64 {
 	if len(d.rest) > 0 && d.rest[0] < 0x80 {
 		v := d.rest[0]
 		d.rest = d.rest[1:]
@@ -128,7 +128,7 @@ func (d *imageDecoder) uvarint() uint64 {
 	}
 	v, n := binary.Uvarint(d.rest)
 	if n <= 0 {
-		d.bad, d.rest = true, nil
+		d.failed, d.rest = true, nil
 		return 0
 	}
 	d.rest = d.rest[n:]
@@ -136,32 +136,32 @@ func (d *imageDecoder) uvarint() uint64 {
 }
 
 // int reads a uvarint that must fit into an int64.
-func (d *imageDecoder) int() int64 {
+func (d *entryDecoder) int() int64 {
 	v := d.uvarint()
-	d.bad = d.bad || v > math.MaxInt64
+	d.failed = d.failed || v > math.MaxInt64
 	return int64(v)
 }
 
-func (d *imageDecoder) sub() uint32 {
+func (d *entryDecoder) sub() uint32 {
 	v := d.uvarint()
-	d.bad = d.bad || v > MaxSub
+	d.failed = d.failed || v > MaxSub
 	return uint32(v)
 }
 
 // length reads a length that must not exceed limit. For a list, limit is the number of remaining bytes,
 // because each element takes at least one.
-func (d *imageDecoder) length(limit int) int {
+func (d *entryDecoder) length(limit int) int {
 	v := d.uvarint()
 	if v > uint64(limit) {
-		d.bad = true
+		d.failed = true
 		return 0
 	}
 	return int(v)
 }
 
-func (d *imageDecoder) byte() byte {
+func (d *entryDecoder) byte() byte {
 	if len(d.rest) == 0 {
-		d.bad = true
+		d.failed = true
 		return 0
 	}
 	v := d.rest[0]
@@ -169,9 +169,9 @@ func (d *imageDecoder) byte() byte {
 	return v
 }
 
-func (d *imageDecoder) take(n int) []byte {
+func (d *entryDecoder) take(n int) []byte {
 	if n > len(d.rest) {
-		d.bad = true
+		d.failed = true
 		return nil
 	}
 	v := d.rest[:n]

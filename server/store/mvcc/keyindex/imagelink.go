@@ -2,21 +2,21 @@ package keyindex
 
 // linker inserts the keys that a checkpointReader has stored into the tree and the hash table. That is two
 // fifths of the work of loading a checkpoint, so it runs on its own goroutine.
-type imageLinker struct {
+type linker struct {
 	index *Index
 	build treeBuilder
 	// batches delivers the keys in order, and spare returns their slices to the reader. done is closed when
 	// the goroutine exits.
-	batches chan imageBatch
+	batches chan linkBatch
 	spare   chan []hashedKey
 	done    chan struct{}
 }
 
 // maxLinkBatches is the maximum number of batches in flight.
-const imageBatches = 4
+const maxLinkBatches = 4
 
 // linkBatch is a list of stored keys to link.
-type imageBatch struct {
+type linkBatch struct {
 	links []hashedKey
 	// keys is a shallow copy of the key table that includes these keys. The reader keeps appending to the
 	// original, and never touches these keys' memory again.
@@ -29,19 +29,19 @@ type hashedKey struct {
 	hash uint64
 }
 
-func newImageLinker(x *Index) *imageLinker {
-	l := &imageLinker{
+func newLinker(x *Index) *linker {
+	l := &linker{
 		index: x, build: treeBuilder{tree: &x.tree},
-		batches: make(chan imageBatch, imageBatches), spare: make(chan []hashedKey, imageBatches), done: make(chan struct{}),
+		batches: make(chan linkBatch, maxLinkBatches), spare: make(chan []hashedKey, maxLinkBatches), done: make(chan struct{}),
 	}
-	for range imageBatches - 1 { // the reader holds one
+	for range maxLinkBatches - 1 { // the reader holds one
 		l.spare <- nil
 	}
 	go l.run()
 	return l
 }
 
-func (l *imageLinker) run() {
+func (l *linker) run() {
 	defer close(l.done)
 	for b := range l.batches {
 		b.keys.scratch = nil
@@ -51,21 +51,21 @@ func (l *imageLinker) run() {
 		}
 		// A separate loop lets the CPU load several buckets in parallel.
 		for _, link := range b.links {
-			l.index.chain(link.id, b.keys.record(link.id), link.hash)
+			l.index.prependToChain(link.id, b.keys.record(link.id), link.hash)
 		}
 		l.spare <- b.links[:0]
 	}
 }
 
 // end signals that there are no more keys, and waits for the goroutine to exit.
-func (l *imageLinker) end() {
+func (l *linker) end() {
 	close(l.batches)
 	<-l.done
 	l.index.tree.keys = &l.index.keys
 }
 
 // finish completes the tree and the hash table. It must be called after end.
-func (l *imageLinker) finish() {
+func (l *linker) finish() {
 	l.build.finish()
 	for l.index.Len() > int(l.index.table.n) { // only with more than maxExpectedKeys keys
 		l.index.splitBucket()

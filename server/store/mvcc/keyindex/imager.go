@@ -7,43 +7,43 @@ import (
 
 // CheckpointWriter writes a checkpoint of an index incrementally. Between its calls, revisions may be added
 // to the index but not removed.
-type Imager struct {
+type CheckpointWriter struct {
 	// Header identifies the state to write. Revisions after Header.Revision are omitted; if there are any,
 	// the checkpoint is usable only together with their rows.
-	Header ImageHeader
+	Header CheckpointHeader
 	// RequiredRev is the latest revision whose rows must exist when the checkpoint is loaded.
-	Needs int64
+	RequiredRev int64
 
 	w io.WriterAt
 	// out buffers complete blocks, which are to be written at offset.
 	out    bytes.Buffer
 	offset int64
-	blocks *imageWriter
-	key    imageKey
+	blocks *blockWriter
+	key    keyEntry
 	// part holds the output of Read until Write consumes it.
 	part []byte
 	// next is the key at which Read resumes. If Read stopped within that key, olderLeft is the number of its
 	// oldest revisions still to read, and newerMain is the main revision read last.
-	next  []byte
-	left  int
-	newer int64
+	next      []byte
+	olderLeft int
+	newerMain int64
 }
 
 // NewCheckpointWriter returns a writer that starts at the first key.
-func NewImager(w io.WriterAt, h ImageHeader) *Imager {
-	m := &Imager{Header: h, w: w, offset: imageHeaderBytes}
-	m.blocks = newImageWriter(&m.out)
+func NewCheckpointWriter(w io.WriterAt, h CheckpointHeader) *CheckpointWriter {
+	m := &CheckpointWriter{Header: h, w: w, offset: checkpointHeaderBytes}
+	m.blocks = newBlockWriter(&m.out)
 	return m
 }
 
 // Read encodes up to n revisions of the index and reports whether more remain. The index must not change
 // during the call. The caller must then call Write, which does the slow work.
-func (m *Imager) Read(x *Index, n int) (more bool) {
+func (m *CheckpointWriter) Read(x *Index, n int) (more bool) {
 	x.Ascend(m.next, nil, func(id ID, _ bool) bool {
-		blockEnds := m.left == 0 && len(m.blocks.block)+len(m.part) >= imageBlockBytes
+		blockEnds := m.olderLeft == 0 && len(m.blocks.block)+len(m.part) >= checkpointBlockBytes
 		if more = n <= 0 || blockEnds; !more {
 			n = m.readKey(x, id, n)
-			more = m.left > 0
+			more = m.olderLeft > 0
 		}
 		if more {
 			m.next = x.AppendKey(m.next[:0], id)
@@ -54,34 +54,34 @@ func (m *Imager) Read(x *Index, n int) (more bool) {
 }
 
 // readKey encodes up to n revisions of a key, newest first, and returns what is left of n.
-func (m *Imager) readKey(x *Index, id ID, n int) int {
-	if m.left == 0 {
+func (m *CheckpointWriter) readKey(x *Index, id ID, n int) int {
+	if m.olderLeft == 0 {
 		n--
-		count := x.describe(id, m.Header.Revision, &m.key)
+		count := x.entryAt(id, m.Header.Revision, &m.key)
 		if count == 0 {
 			return n
 		}
 		r := x.record(id)
 		if newest := x.keys.revision(r, x.keys.revisions(r)-1).Main; newest > m.Header.Revision {
-			m.Needs = max(m.Needs, newest)
+			m.RequiredRev = max(m.RequiredRev, newest)
 		}
 		m.Header.keys++
-		m.left, m.newer = count-1, m.key.newest.Main
-		m.part = m.blocks.begin(m.part, &m.key, m.left)
+		m.olderLeft, m.newerMain = count-1, m.key.newest.Main
+		m.part = m.blocks.beginKey(m.part, &m.key, m.olderLeft)
 	}
 	older := x.keys.older(x.record(id))
-	for ; n > 0 && m.left > 0; n-- {
-		m.left--
-		at := olderAt(older, m.left)
-		m.part = appendOlder(m.part, m.newer, at)
-		m.newer = at.Main
+	for ; n > 0 && m.olderLeft > 0; n-- {
+		m.olderLeft--
+		at := olderAt(older, m.olderLeft)
+		m.part = appendOlder(m.part, m.newerMain, at)
+		m.newerMain = at.Main
 	}
 	return n
 }
 
 // Write writes the output of the preceding Read.
-func (m *Imager) Write() error {
-	err := m.blocks.add(m.part, m.left == 0)
+func (m *CheckpointWriter) Write() error {
+	err := m.blocks.add(m.part, m.olderLeft == 0)
 	m.part = m.part[:0]
 	if err != nil {
 		return err
@@ -93,7 +93,7 @@ func (m *Imager) Write() error {
 }
 
 // End completes the checkpoint after all keys have been read. It writes the header last.
-func (m *Imager) End() error {
+func (m *CheckpointWriter) End() error {
 	if err := m.blocks.end(); err != nil {
 		return err
 	}
@@ -106,9 +106,9 @@ func (m *Imager) End() error {
 
 // entryAt fills k with the state of a key as of rev, except for its older revisions. It returns the number of
 // revisions that the key had then, or 0 if it did not exist.
-func (x *Index) describe(id ID, rev int64, k *imageKey) int {
+func (x *Index) entryAt(id ID, rev int64, k *keyEntry) int {
 	r := x.record(id)
-	n := x.keys.upTo(r, rev)
+	n := x.keys.countUpTo(r, rev)
 	if n == 0 {
 		return 0
 	}

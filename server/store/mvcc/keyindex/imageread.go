@@ -9,18 +9,18 @@ import (
 
 // ReadCheckpointHeader reads the header of a checkpoint. The error wraps ErrCheckpointMismatch or
 // ErrCheckpointCorrupt if the checkpoint is unusable.
-func ReadImageHeader(image io.Reader) (ImageHeader, error) {
-	var head [imageHeaderBytes]byte
-	if _, err := io.ReadFull(image, head[:]); err != nil {
-		return ImageHeader{}, imageError(0, err)
+func ReadCheckpointHeader(checkpoint io.Reader) (CheckpointHeader, error) {
+	var head [checkpointHeaderBytes]byte
+	if _, err := io.ReadFull(checkpoint, head[:]); err != nil {
+		return CheckpointHeader{}, checkpointError(0, err)
 	}
-	return decodeImageHeader(head[:])
+	return decodeCheckpointHeader(head[:])
 }
 
 // ReadCheckpoint loads an index from the part of a checkpoint that follows the header h. The error wraps
 // ErrCheckpointCorrupt if the checkpoint is unusable.
-func ReadImage(image io.Reader, h ImageHeader) (*Index, error) {
-	r := &imageReader{index: New(), r: image, h: h, offset: imageHeaderBytes}
+func ReadCheckpoint(checkpoint io.Reader, h CheckpointHeader) (*Index, error) {
+	r := &checkpointReader{index: New(), r: checkpoint, h: h, offset: checkpointHeaderBytes}
 	if err := r.read(); err != nil {
 		return nil, err
 	}
@@ -28,76 +28,76 @@ func ReadImage(image io.Reader, h ImageHeader) (*Index, error) {
 }
 
 // checkpointError adds the file offset to an I/O or format error.
-func imageError(offset int64, err error) error {
+func checkpointError(offset int64, err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = fmt.Errorf("%w: unexpected end of file", ErrImageDamaged)
+		err = fmt.Errorf("%w: unexpected end of file", ErrCheckpointCorrupt)
 	}
 	return fmt.Errorf("offset %d: %w", offset, err)
 }
 
 // The hash table is sized for 1/headroomDivisor more keys than the checkpoint has, because startup usually
 // adds some and the table grows slowly.
-const newKeysShare = 4
+const headroomDivisor = 4
 
 // maxExpectedKeys limits the memory that is preallocated based on the header alone.
 const maxExpectedKeys = 64 << 20
 
 // checkpointReader loads a checkpoint into an empty index.
-type imageReader struct {
+type checkpointReader struct {
 	index *Index
 	r     io.Reader
-	h     ImageHeader
+	h     CheckpointHeader
 	// offset is the start of the next block. keys counts the keys read so far.
 	offset int64
 	keys   uint64
 	sum    uint32
 	block  []byte
-	key    imageKey
+	key    keyEntry
 	// unstored holds the most recently read keys, whose bytes are stored once they fill a leaf.
-	open sortedKeys
+	unstored sortedKeys
 	// links holds the keys not yet sent to the linker. The last of them are also in unstored.
 	links  []hashedKey
-	linker *imageLinker
+	linker *linker
 }
 
-func (r *imageReader) read() error {
-	r.index.table.expect(uint32(r.h.Keys() + r.h.Keys()/newKeysShare))
-	r.linker = newImageLinker(r.index)
+func (r *checkpointReader) read() error {
+	r.index.table.reserve(uint32(r.h.Keys() + r.h.Keys()/headroomDivisor))
+	r.linker = newLinker(r.index)
 	err := r.readBlocks()
 	r.linker.end()
 	if err != nil {
-		return imageError(r.offset, err)
+		return checkpointError(r.offset, err)
 	}
 	r.linker.finish()
 	return nil
 }
 
-func (r *imageReader) readBlocks() error {
+func (r *checkpointReader) readBlocks() error {
 	for {
 		if done, err := r.readBlock(); err != nil {
 			return err
 		} else if done {
 			break
 		}
-		r.passOn()
+		r.sendToLinker()
 	}
 	if r.keys != r.h.keys {
-		return fmt.Errorf("%w: found %d keys, but the header says %d", ErrImageDamaged, r.keys, r.h.keys)
+		return fmt.Errorf("%w: found %d keys, but the header says %d", ErrCheckpointCorrupt, r.keys, r.h.keys)
 	}
 	r.store()
-	r.passOn()
+	r.sendToLinker()
 	return nil
 }
 
 // sendToLinker passes the keys whose bytes are stored to the linker.
-func (r *imageReader) passOn() {
-	n := len(r.links) - len(r.open.ids)
+func (r *checkpointReader) sendToLinker() {
+	n := len(r.links) - len(r.unstored.ids)
 	left := append(<-r.linker.spare, r.links[n:]...)
-	r.linker.batches <- imageBatch{links: r.links[:n], keys: r.index.keys}
+	r.linker.batches <- linkBatch{links: r.links[:n], keys: r.index.keys}
 	r.links = left
 }
 
-func (r *imageReader) readBlock() (done bool, err error) {
+func (r *checkpointReader) readBlock() (done bool, err error) {
 	var head [blockHeaderBytes]byte
 	if _, err := io.ReadFull(r.r, head[:]); err != nil {
 		return false, err
@@ -106,8 +106,8 @@ func (r *imageReader) readBlock() (done bool, err error) {
 	if size == 0 {
 		return true, r.end(crc)
 	}
-	if size > maxImageBlockBytes+imageBlockBytes {
-		return false, fmt.Errorf("%w: block size %d exceeds the limit", ErrImageDamaged, size)
+	if size > maxCheckpointBlockBytes+checkpointBlockBytes {
+		return false, fmt.Errorf("%w: block size %d exceeds the limit", ErrCheckpointCorrupt, size)
 	}
 	if uint64(cap(r.block)) < uint64(size) {
 		r.block = make([]byte, size)
@@ -116,28 +116,28 @@ func (r *imageReader) readBlock() (done bool, err error) {
 	if _, err := io.ReadFull(r.r, r.block); err != nil {
 		return false, err
 	}
-	if imageCRC(head[:4], r.block) != crc {
-		return false, fmt.Errorf("%w: block checksum mismatch", ErrImageDamaged)
+	if blockCRC(head[:4], r.block) != crc {
+		return false, fmt.Errorf("%w: block checksum mismatch", ErrCheckpointCorrupt)
 	}
 	r.sum = addCRC(r.sum, crc)
-	d := imageDecoder{rest: r.block}
-	d.bad = r.block[0] != 0 // the first key of a block has no shared prefix
+	d := entryDecoder{rest: r.block}
+	d.failed = r.block[0] != 0 // the first key of a block has no shared prefix
 	for len(d.rest) > 0 {
 		if !r.readKey(&d) {
-			return false, fmt.Errorf("%w: cannot decode key %d", ErrImageDamaged, r.keys)
+			return false, fmt.Errorf("%w: cannot decode key %d", ErrCheckpointCorrupt, r.keys)
 		}
 	}
 	r.offset += blockHeaderBytes + int64(size)
 	return false, nil
 }
 
-func (r *imageReader) end(sum uint32) error {
+func (r *checkpointReader) end(sum uint32) error {
 	if sum != r.sum {
-		return fmt.Errorf("%w: trailer checksum mismatch", ErrImageDamaged)
+		return fmt.Errorf("%w: trailer checksum mismatch", ErrCheckpointCorrupt)
 	}
 	switch _, err := io.ReadFull(r.r, make([]byte, 1)); {
 	case err == nil:
-		return fmt.Errorf("%w: unexpected data after the trailer", ErrImageDamaged)
+		return fmt.Errorf("%w: unexpected data after the trailer", ErrCheckpointCorrupt)
 	case !errors.Is(err, io.EOF):
 		return err
 	}
@@ -145,24 +145,24 @@ func (r *imageReader) end(sum uint32) error {
 }
 
 // readKey adds the next key to the index.
-func (r *imageReader) readKey(d *imageDecoder) bool {
+func (r *checkpointReader) readKey(d *entryDecoder) bool {
 	k := &r.key
 	d.next(k, r.keys == 0)
 	at := k.newest
-	if d.bad || at.Main > r.h.Revision || k.created < 0 || k.created > at.Main || k.version < 0 || at.Tombstone && k.lease != 0 {
+	if d.failed || at.Main > r.h.Revision || k.created < 0 || k.created > at.Main || k.version < 0 || at.Tombstone && k.lease != 0 {
 		return false
 	}
-	id := r.index.begin(k)
+	id := r.index.recordFromEntry(k)
 	r.links = append(r.links, hashedKey{id, r.index.hash(k.key)})
 	r.keys++
-	if r.open.add(id, k.key); len(r.open.ids) == fanout {
+	if r.unstored.add(id, k.key); len(r.unstored.ids) == fanout {
 		r.store()
 	}
 	return true
 }
 
 // store stores the bytes of the unstored keys, which all belong to one leaf.
-func (r *imageReader) store() {
-	r.index.keys.storeSorted(&r.open)
-	r.open.reset()
+func (r *checkpointReader) store() {
+	r.index.keys.storeSorted(&r.unstored)
+	r.unstored.reset()
 }

@@ -46,7 +46,7 @@ type Index struct {
 	// leases holds the lease of each live key that has one.
 	leases leaseTable
 	// pendingDeletes holds the unfinished large deletes, oldest first.
-	deletions []*unfinished
+	pendingDeletes []*pendingDelete
 	// scratch is the buffer of scratchKey.
 	scratch []byte
 }
@@ -106,21 +106,21 @@ func (x *Index) RevisionsSince(id ID, rev int64) (first, end int) {
 	if r.main < rev {
 		return 0, 0
 	}
-	return x.keys.upTo(r, rev-1), x.keys.revisions(r)
+	return x.keys.countUpTo(r, rev-1), x.keys.revisions(r)
 }
 
 // Visible returns the revision of a key that a read at rev sees, and whether the key exists at rev.
 func (x *Index) Visible(id ID, rev int64) (Revision, bool) {
 	r := x.record(id)
 	if r.main <= rev {
-		if len(x.deletions) > 0 {
+		if len(x.pendingDeletes) > 0 {
 			if d := x.pendingIn(id); d != nil && d.First.Main <= rev {
 				return Revision{}, false
 			}
 		}
 		return r.newest(), r.live()
 	}
-	n := x.keys.upTo(r, rev)
+	n := x.keys.countUpTo(r, rev)
 	if n == 0 {
 		return Revision{}, false
 	}
@@ -133,7 +133,7 @@ func (x *Index) VisibleBefore(id ID, next Revision) (Revision, bool) {
 	if d := x.pendingIn(id); d != nil && d.First.Before(next) {
 		return Revision{}, false
 	}
-	return x.keys.before(x.record(id), next)
+	return x.keys.revisionBefore(x.record(id), next)
 }
 
 // Garbage returns how many revisions of a key a compaction at rev removes: all before the latest one at or
@@ -141,7 +141,7 @@ func (x *Index) VisibleBefore(id ID, next Revision) (Revision, bool) {
 // so that a watch starting at rev still sees it.
 func (x *Index) Garbage(id ID, rev int64) int {
 	r := x.record(id)
-	n := x.keys.upTo(r, rev)
+	n := x.keys.countUpTo(r, rev)
 	if n == 0 {
 		return 0
 	}
@@ -162,7 +162,7 @@ func (x *Index) IsGarbage(id ID, at Revision, rev int64) bool {
 func (x *Index) Ascend(from, to []byte, fn func(id ID, live bool) bool) { x.tree.ascend(from, to, fn) }
 
 // Count returns the number of live keys in from <= key < to, including staged changes.
-func (x *Index) Count(from, to []byte) int64 { return x.tree.count(from, to, now) }
+func (x *Index) Count(from, to []byte) int64 { return x.tree.count(from, to, withStaged) }
 
 // EstimateLen estimates how many keys Ascend would visit, including deleted keys. It reads only two leaves
 // under each bottom-level branch.
@@ -171,7 +171,7 @@ func (x *Index) EstimateLen(from, to []byte) int {
 }
 
 // CountPublished is like Count, but ignores the changes since the last Publish.
-func (x *Index) CountPublished(from, to []byte) int64 { return x.tree.count(from, to, published) }
+func (x *Index) CountPublished(from, to []byte) int64 { return x.tree.count(from, to, publishedOnly) }
 
 // Publish makes all changes so far visible to CountPublished.
 func (x *Index) Publish() { x.tree.publish() }
@@ -260,7 +260,7 @@ func (x *Index) RemoveOldest(id ID, n int) {
 
 // add inserts a key that is not in the index.
 func (x *Index) add(key []byte, h uint64, first Revision) (ID, *keyRecord) {
-	id := x.keys.begin(first)
+	id := x.keys.newRecord(first)
 	r := x.record(id)
 	x.tree.insert(id, key, !first.Tombstone)
 	x.link(id, r, h)

@@ -19,9 +19,9 @@ type naiveTree struct {
 	live, was map[string]bool
 }
 
-func (n *naiveTree) count(from, to string, bounded bool, at moment) (c int64) {
+func (n *naiveTree) count(from, to string, bounded bool, at visibility) (c int64) {
 	live := n.live
-	if at == published {
+	if at == publishedOnly {
 		live = n.was
 	}
 	for _, k := range n.keys {
@@ -73,7 +73,7 @@ func TestTreeAgainstSortedSlice(t *testing.T) {
 					continue
 				}
 				live := rnd.IntN(2) == 0
-				ids[k] = keys.begin(Revision{Main: int64(i + 2), Tombstone: !live})
+				ids[k] = keys.newRecord(Revision{Main: int64(i + 2), Tombstone: !live})
 				tr.insert(ids[k], []byte(k), live)
 				at := sort.SearchStrings(model.keys, k)
 				model.keys = slices.Insert(model.keys, at, k)
@@ -129,9 +129,9 @@ func TestKeysNearlyInOrderFillLeaves(t *testing.T) {
 		keys := &keyTable{arena: newArena()}
 		tr := newTree(keys)
 		for i, r := range requests {
-			tr.insert(keys.begin(Revision{Main: int64(i + 2)}), fmt.Appendf(nil, "key/%08d", r.key), true)
+			tr.insert(keys.newRecord(Revision{Main: int64(i + 2)}), fmt.Appendf(nil, "key/%08d", r.key), true)
 		}
-		if got := tr.count(nil, nil, now); got != n {
+		if got := tr.count(nil, nil, withStaged); got != n {
 			t.Fatalf("window %d: %d keys of %d", window, got, n)
 		}
 		if full := float64(n) / float64(tr.leaves.count()*fanout); full < 0.8 {
@@ -162,7 +162,7 @@ func checkTree(t *testing.T, tr *tree, model *naiveTree, rnd *rand.Rand) {
 	}
 	for range 20 {
 		from, to := pick(), pick()
-		for _, at := range []moment{now, published} {
+		for _, at := range []visibility{withStaged, publishedOnly} {
 			if n, want := tr.count([]byte(from), []byte(to), at), model.count(from, to, true, at); n != want {
 				t.Fatalf("count [%q, %q) is %d, want %d; published: %v", from, to, n, want, at)
 			}
@@ -190,7 +190,7 @@ func TestRevisionsOfAKey(t *testing.T) {
 	rnd := testSeed(t)
 	for range 50 {
 		keys := &keyTable{arena: newArena()}
-		r := keys.record(keys.begin(Revision{Main: 2}))
+		r := keys.record(keys.newRecord(Revision{Main: 2}))
 		model := []Revision{{Main: 2}}
 		main := int64(2)
 		for range 300 {
@@ -227,7 +227,7 @@ func checkRevisions(t *testing.T, keys *keyTable, r *keyRecord, model []Revision
 		for n < len(model) && model[n].Main <= rev {
 			n++
 		}
-		if got := keys.upTo(r, rev); got != n {
+		if got := keys.countUpTo(r, rev); got != n {
 			t.Fatalf("%d revisions up to %d, want %d", got, rev, n)
 		}
 	}
@@ -263,7 +263,7 @@ func useArena(t *testing.T, a arena) {
 		}
 		n := 1 + rnd.IntN(200)
 		if rnd.IntN(100) == 0 {
-			n = 1 + rnd.IntN(4*ownLen)
+			n = 1 + rnd.IntN(4*standaloneLen)
 		}
 		r, b := a.alloc(n)
 		if r == 0 || len(b) != n {
@@ -275,8 +275,8 @@ func useArena(t *testing.T, a arena) {
 		}
 		blocks = append(blocks, x)
 	}
-	if len(a.chunks) > 30 || a.own.count() > len(blocks) {
-		t.Fatalf("%d chunks and %d others for %d blocks: freed ones are not used again", len(a.chunks), a.own.count(), len(blocks))
+	if len(a.chunks) > 30 || a.standalone.count() > len(blocks) {
+		t.Fatalf("%d chunks and %d others for %d blocks: freed ones are not used again", len(a.chunks), a.standalone.count(), len(blocks))
 	}
 }
 

@@ -15,17 +15,17 @@ import (
 // Prefixes are created when a full leaf is split, because its keys are likely to have a long common prefix. A
 // key inserted into a leaf uses the leaf's prefix if it matches.
 const (
-	prefixRefLen  = 4
-	prefixHeadLen = 8
+	prefixRefLen    = 4
+	prefixHeaderLen = 8
 )
 
 // keyBlockLen returns the length of a key's block.
-func keyLen(rest int, shares bool) int {
+func keyBlockLen(rest int, hasPrefix bool) int {
 	n := 1
 	for v := rest << 1; v >= 0x80; v >>= 7 {
 		n++
 	}
-	if shares {
+	if hasPrefix {
 		n += prefixRefLen
 	}
 	return n + rest
@@ -41,7 +41,7 @@ func (t *keyTable) store(r *keyRecord, key []byte, p ref) {
 		shares = 1
 	}
 	var b []byte
-	r.keyRef, b = t.arena.alloc(keyLen(len(key), p != 0))
+	r.keyRef, b = t.arena.alloc(keyBlockLen(len(key), p != 0))
 	n := binary.PutUvarint(b, uint64(len(key))<<1|shares)
 	if p != 0 {
 		binary.LittleEndian.PutUint32(b[n:], uint32(p))
@@ -52,8 +52,8 @@ func (t *keyTable) store(r *keyRecord, key []byte, p ref) {
 
 // release frees the key bytes of a record.
 func (t *keyTable) release(r *keyRecord) {
-	p, rest := t.stored(r)
-	t.arena.free(r.keyRef, keyLen(len(rest), p != 0))
+	p, rest := t.storedKey(r)
+	t.arena.free(r.keyRef, keyBlockLen(len(rest), p != 0))
 	r.keyRef = 0
 	t.releasePrefix(p)
 }
@@ -61,7 +61,7 @@ func (t *keyTable) release(r *keyRecord) {
 // retain increments the reference count of prefix p, unless p is 0.
 func (t *keyTable) retain(p ref) {
 	if p != 0 {
-		head := t.arena.bytes(p, prefixHeadLen)
+		head := t.arena.bytes(p, prefixHeaderLen)
 		binary.LittleEndian.PutUint32(head, binary.LittleEndian.Uint32(head)+1)
 	}
 }
@@ -71,16 +71,16 @@ func (t *keyTable) releasePrefix(p ref) {
 	if p == 0 {
 		return
 	}
-	head := t.arena.bytes(p, prefixHeadLen)
+	head := t.arena.bytes(p, prefixHeaderLen)
 	n := binary.LittleEndian.Uint32(head) - 1
 	binary.LittleEndian.PutUint32(head, n)
 	if n == 0 {
-		t.arena.free(p, prefixHeadLen+int(binary.LittleEndian.Uint32(head[4:])))
+		t.arena.free(p, prefixHeaderLen+int(binary.LittleEndian.Uint32(head[4:])))
 	}
 }
 
 // storedKey returns the ref of a key's shared prefix, or 0, and its suffix.
-func (t *keyTable) stored(r *keyRecord) (p ref, rest []byte) {
+func (t *keyTable) storedKey(r *keyRecord) (p ref, rest []byte) {
 	b := t.arena.from(r.keyRef)
 	v, n := uint64(b[0]), 1
 	if v >= 0x80 {
@@ -97,7 +97,7 @@ func (t *keyTable) stored(r *keyRecord) (p ref, rest []byte) {
 // parts returns a key's shared prefix, which may be empty, and its suffix. Both are valid until the table
 // changes.
 func (t *keyTable) parts(id ID) (prefix, rest []byte) {
-	p, rest := t.stored(t.record(id))
+	p, rest := t.storedKey(t.record(id))
 	if p == 0 {
 		return nil, rest
 	}
@@ -106,12 +106,12 @@ func (t *keyTable) parts(id ID) (prefix, rest []byte) {
 
 func (t *keyTable) prefix(p ref) []byte {
 	b := t.arena.from(p)
-	return b[prefixHeadLen : prefixHeadLen+int(binary.LittleEndian.Uint32(b[4:]))]
+	return b[prefixHeaderLen : prefixHeaderLen+int(binary.LittleEndian.Uint32(b[4:]))]
 }
 
 // prefixOf returns the ref of a key's shared prefix, or 0.
 func (t *keyTable) prefixOf(id ID) ref {
-	p, _ := t.stored(t.record(id))
+	p, _ := t.storedKey(t.record(id))
 	return p
 }
 
@@ -146,7 +146,7 @@ func (t *keyTable) compare(id ID, key []byte) int {
 
 // comparePrefix compares the first skip bytes of key with those of a record's key, which must be at least
 // that long.
-func (t *keyTable) compareSkip(key []byte, id ID, skip int) int {
+func (t *keyTable) comparePrefix(key []byte, id ID, skip int) int {
 	prefix, rest := t.parts(id)
 	if len(prefix) >= skip {
 		return bytes.Compare(key[:min(skip, len(key))], prefix[:skip])
@@ -159,10 +159,10 @@ func (t *keyTable) compareSkip(key []byte, id ID, skip int) int {
 }
 
 // abbreviatedKey returns the eight bytes at offset skip of a record's key, zero-padded.
-func (t *keyTable) head(id ID, skip int) uint64 {
+func (t *keyTable) abbreviatedKey(id ID, skip int) uint64 {
 	prefix, rest := t.parts(id)
 	if n := len(prefix); skip >= n {
-		return head(rest, skip-n)
+		return abbreviate(rest, skip-n)
 	}
 	var b [8]byte
 	copy(b[copy(b[:], prefix[skip:]):], rest)
@@ -170,7 +170,7 @@ func (t *keyTable) head(id ID, skip int) uint64 {
 }
 
 // commonPrefixLen returns the length of the common prefix of a record's key and key.
-func (t *keyTable) common(id ID, key []byte) int {
+func (t *keyTable) commonPrefixLen(id ID, key []byte) int {
 	prefix, rest := t.parts(id)
 	n := commonPrefix(prefix, key)
 	if n == len(prefix) {
@@ -181,20 +181,20 @@ func (t *keyTable) common(id ID, key []byte) int {
 
 // sharePrefix stores the first skip bytes, which all the keys must have in common, as one shared prefix if
 // that saves memory.
-func (t *keyTable) share(ids []ID, skip int) {
+func (t *keyTable) sharePrefix(ids []ID, skip int) {
 	if skip <= prefixRefLen {
 		return
 	}
 	saved := 0
 	for _, id := range ids {
-		saved += max(0, t.saving(id, skip))
+		saved += max(0, t.savedBytes(id, skip))
 	}
-	if saved < 2*blockLen(prefixHeadLen+skip) {
+	if saved < 2*blockLen(prefixHeaderLen+skip) {
 		return
 	}
 	p := t.newPrefix(t.key(ids[0])[:skip])
 	for _, id := range ids {
-		if t.saving(id, skip) <= 0 {
+		if t.savedBytes(id, skip) <= 0 {
 			continue
 		}
 		key, r := t.key(id), t.record(id)
@@ -204,21 +204,21 @@ func (t *keyTable) share(ids []ID, skip int) {
 }
 
 // savedBytes returns how much a key's block would shrink with a shared prefix of skip bytes.
-func (t *keyTable) saving(id ID, skip int) int {
-	p, rest := t.stored(t.record(id))
+func (t *keyTable) savedBytes(id ID, skip int) int {
+	p, rest := t.storedKey(t.record(id))
 	n := len(rest)
 	if p != 0 {
 		n += len(t.prefix(p))
 	}
-	return blockLen(keyLen(len(rest), p != 0)) - blockLen(keyLen(n-skip, true))
+	return blockLen(keyBlockLen(len(rest), p != 0)) - blockLen(keyBlockLen(n-skip, true))
 }
 
 // newPrefix stores a prefix with a reference count of zero.
 func (t *keyTable) newPrefix(prefix []byte) ref {
-	p, b := t.arena.alloc(prefixHeadLen + len(prefix))
+	p, b := t.arena.alloc(prefixHeaderLen + len(prefix))
 	binary.LittleEndian.PutUint32(b, 0)
 	binary.LittleEndian.PutUint32(b[4:], uint32(len(prefix)))
-	copy(b[prefixHeadLen:], prefix)
+	copy(b[prefixHeaderLen:], prefix)
 	return p
 }
 
@@ -256,20 +256,20 @@ func (t *keyTable) storeSorted(s *sortedKeys) {
 	skip := commonPrefix(s.key(0), s.key(n-1))
 	saving := func(i int) int {
 		n := len(s.key(i))
-		return blockLen(keyLen(n, false)) - blockLen(keyLen(n-skip, true))
+		return blockLen(keyBlockLen(n, false)) - blockLen(keyBlockLen(n-skip, true))
 	}
 	saved := 0
 	for i := range n {
 		saved += max(0, saving(i))
 	}
-	if skip > prefixRefLen && saved >= 2*blockLen(prefixHeadLen+skip) {
+	if skip > prefixRefLen && saved >= 2*blockLen(prefixHeaderLen+skip) {
 		p = t.newPrefix(s.key(0)[:skip])
 	}
 	for i, id := range s.ids {
-		with := p
+		keyPrefix := p
 		if p != 0 && saving(i) <= 0 {
-			with = 0
+			keyPrefix = 0
 		}
-		t.store(t.record(id), s.key(i), with)
+		t.store(t.record(id), s.key(i), keyPrefix)
 	}
 }

@@ -21,8 +21,8 @@ func checkBlocks(t testing.TB, x *Index) {
 	used, shared := 0, map[ref]uint32{}
 	x.tree.ascend(nil, nil, func(id ID, _ bool) bool {
 		r := x.record(id)
-		p, rest := keys.stored(r)
-		used += blockLen(keyLen(len(rest), p != 0))
+		p, rest := keys.storedKey(r)
+		used += blockLen(keyBlockLen(len(rest), p != 0))
 		if r.history != 0 {
 			used += blockLen(len(keys.historyBytes(r)))
 		}
@@ -33,14 +33,14 @@ func checkBlocks(t testing.TB, x *Index) {
 	})
 	checkLeaves(t, &x.tree, x.tree.root, x.tree.height, shared)
 	for p, n := range shared {
-		head := keys.arena.bytes(p, prefixHeadLen)
+		head := keys.arena.bytes(p, prefixHeaderLen)
 		if got := binary.LittleEndian.Uint32(head); got != n {
 			t.Fatalf("prefix %q counts %d, %d have it", keys.prefix(p), got, n)
 		}
-		used += blockLen(prefixHeadLen + len(keys.prefix(p)))
+		used += blockLen(prefixHeaderLen + len(keys.prefix(p)))
 	}
 	all := arenaUnit
-	for size, hole := range keys.arena.holes {
+	for size, hole := range keys.arena.freeLists {
 		for ; hole != 0; hole = ref(binary.LittleEndian.Uint32(keys.arena.from(hole))) {
 			all += size
 		}
@@ -50,7 +50,7 @@ func checkBlocks(t testing.TB, x *Index) {
 		cut += len(c)
 	}
 	// A chunk ends with a gap if the next block did not fit into it.
-	if lost := cut - all - used; lost < 0 || lost >= blockLen(keyLen(longestKey, false))*len(keys.arena.chunks) {
+	if lost := cut - all - used; lost < 0 || lost >= blockLen(keyBlockLen(longestKey, false))*len(keys.arena.chunks) {
 		t.Fatalf("of %d bytes %d are in use, %d in holes", cut, used, all)
 	}
 }
@@ -79,7 +79,7 @@ func checkLeaves(t testing.TB, tr *tree, node uint32, height int, shared map[ref
 }
 
 // Keys with shared prefixes stay intact while other keys are added and removed.
-func TestKeysShareTheirBeginnings(t *testing.T) {
+func TestKeysSharePrefixes(t *testing.T) {
 	rnd := testSeed(t)
 	kinds := map[string]func() []byte{
 		"dense":   func() []byte { return fmt.Appendf(nil, "/registry/things/default/%07d", rnd.IntN(3000)) },
@@ -163,14 +163,14 @@ func checkKeys(t *testing.T, x *Index, there map[string]ID, rnd *rand.Rand) {
 			t.Fatalf("%q to %q is %d", key, other, c)
 		}
 		n := commonPrefix([]byte(key), other)
-		if got := x.keys.common(id, other); got != n {
+		if got := x.keys.commonPrefixLen(id, other); got != n {
 			t.Fatalf("%q and %q have %d in common, got %d", key, other, n, got)
 		}
-		if skip := rnd.IntN(len(key) + 1); x.keys.head(id, skip) != head([]byte(key), skip) {
+		if skip := rnd.IntN(len(key) + 1); x.keys.abbreviatedKey(id, skip) != abbreviate([]byte(key), skip) {
 			t.Fatalf("head of %q at %d", key, skip)
 		}
 		skip := rnd.IntN(len(key) + 1)
-		if c := x.keys.compareSkip(other, id, skip); c != bytes.Compare(other[:min(skip, len(other))], []byte(key)[:skip]) {
+		if c := x.keys.comparePrefix(other, id, skip); c != bytes.Compare(other[:min(skip, len(other))], []byte(key)[:skip]) {
 			t.Fatalf("%q to the first %d of %q is %d", other, skip, key, c)
 		}
 	}
@@ -258,7 +258,7 @@ func TestNearlyAscendingKeys(t *testing.T) {
 		}
 		checkBlocks(t, x)
 		for k := range n + 1 {
-			if got := x.tree.rank(fmt.Appendf(nil, "bench/%026d", k), now); got != int64(k) {
+			if got := x.tree.rank(fmt.Appendf(nil, "bench/%026d", k), withStaged); got != int64(k) {
 				t.Fatalf("seed %d: %d keys before key %d", seed, got, k)
 			}
 		}

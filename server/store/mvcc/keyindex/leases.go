@@ -18,7 +18,7 @@ type leaseTable struct {
 }
 
 // get returns the lease of a key, or 0.
-func (t *leaseTable) of(id ID) int64 {
+func (t *leaseTable) get(id ID) int64 {
 	if i := int(id / leasePageLen); i < len(t.pages) && t.pages[i] != nil {
 		return t.pages[i][id%leasePageLen]
 	}
@@ -26,7 +26,7 @@ func (t *leaseTable) of(id ID) int64 {
 }
 
 func (t *leaseTable) set(id ID, lease int64) {
-	was, i := t.of(id), int(id/leasePageLen)
+	was, i := t.get(id), int(id/leasePageLen)
 	if was == lease {
 		return
 	}
@@ -49,7 +49,7 @@ func (t *leaseTable) set(id ID, lease int64) {
 
 // Lease returns the lease of a key, or 0 if it has none or is deleted.
 func (x *Index) Lease(id ID) int64 {
-	if lease := x.leases.of(id); lease != 0 && x.pendingIn(id) == nil {
+	if lease := x.leases.get(id); lease != 0 && x.pendingIn(id) == nil {
 		return lease
 	}
 	return 0
@@ -59,7 +59,7 @@ func (x *Index) Lease(id ID) int64 {
 func (x *Index) HasLeases() bool { return x.leases.leased > 0 }
 
 // LeaseBitmap marks the keys attached to one lease. It is valid until the index changes.
-type Leased struct {
+type LeaseBitmap struct {
 	x *Index
 	// bits has one word per leaseTable page.
 	bits []uint64
@@ -67,7 +67,7 @@ type Leased struct {
 
 // LeaseBitmap returns the bitmap of the keys attached to lease. Unlike the table, the bitmap fits into the
 // CPU cache, which makes a scan in key order four times as fast.
-func (x *Index) Leased(lease int64) Leased {
+func (x *Index) LeaseBitmap(lease int64) LeaseBitmap {
 	bits := make([]uint64, len(x.leases.pages))
 	for i, page := range x.leases.pages {
 		if page == nil {
@@ -79,14 +79,14 @@ func (x *Index) Leased(lease int64) Leased {
 			}
 		}
 	}
-	return Leased{x, bits}
+	return LeaseBitmap{x, bits}
 }
 
 // LeaseBitmapCost estimates the cost of building a LeaseBitmap, in keys visited by LeaseBitmap.Each.
-func (x *Index) LeasedVisits() int64 { return 4 * int64(len(x.leases.pages)) }
+func (x *Index) LeaseBitmapCost() int64 { return 4 * int64(len(x.leases.pages)) }
 
 // Each is like Index.EachLive, restricted to the keys in the bitmap.
-func (l Leased) Each(from, to []byte, fn func(ID) bool) {
+func (l LeaseBitmap) Each(from, to []byte, fn func(ID) bool) {
 	l.x.EachLive(from, to, func(id ID) bool {
 		i := int(id / leasePageLen)
 		return i >= len(l.bits) || l.bits[i]&(1<<(id%leasePageLen)) == 0 || fn(id)

@@ -27,7 +27,7 @@ func (t *tree) eachLiveUnder(node uint32, height int, from, to []byte, fn func(I
 		})
 	}
 	l := t.leaves.at(node)
-	for live := l.live & t.slotsIn(l, from, to); live != 0; live &= live - 1 {
+	for live := l.live & t.slotMask(l, from, to); live != 0; live &= live - 1 {
 		if !fn(l.ids[bits.TrailingZeros64(live)]) {
 			return false
 		}
@@ -40,10 +40,10 @@ func (t *tree) eachLiveUnder(node uint32, height int, from, to []byte, fn func(I
 func (t *tree) eachLiveChild(b *branch, from, to []byte, fn func(i int, from, to []byte) bool) (more bool) {
 	i, last := 0, int(b.n)-1
 	if from != nil {
-		i = t.slot(b, from)
+		i = t.childSlot(b, from)
 	}
 	if to != nil {
-		last = t.slot(b, to)
+		last = t.childSlot(b, to)
 	}
 	for more = true; more && i <= last; i, from = i+1, nil {
 		switch {
@@ -58,13 +58,13 @@ func (t *tree) eachLiveChild(b *branch, from, to []byte, fn func(i int, from, to
 }
 
 // slotMask returns a bitmask of the leaf's slots that are in the range.
-func (t *tree) slotsIn(l *leaf, from, to []byte) uint64 {
+func (t *tree) slotMask(l *leaf, from, to []byte) uint64 {
 	i, end := 0, int(l.n)
 	if from != nil {
-		i = t.pos(l, from)
+		i = t.leafSlot(l, from)
 	}
 	if to != nil {
-		end = t.pos(l, to)
+		end = t.leafSlot(l, to)
 	}
 	return (uint64(1)<<end - 1) &^ (uint64(1)<<i - 1)
 }

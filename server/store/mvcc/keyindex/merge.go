@@ -9,39 +9,39 @@ import (
 // runs.
 type merger struct {
 	// heap is a min-heap of the runs by their next key. Among equal keys, the newest run comes first.
-	heap []*mergedRun
-	key  imageKey
+	heap []*runCursor
+	key  keyEntry
 }
 
 // runCursor is the merger's position in one run.
-type mergedRun struct {
+type runCursor struct {
 	// number is higher for newer runs.
 	number int
 	// key is the run's next entry, and rest decodes those after it.
-	key  imageKey
-	rest imageDecoder
+	key  keyEntry
+	rest entryDecoder
 }
 
-var errRun = errors.New("mvcc: cannot decode a sorted run of rows")
+var errCorruptRun = errors.New("mvcc: cannot decode a sorted run of rows")
 
 func newMerger(runs [][]byte) (*merger, error) {
 	m := &merger{}
 	for i, encoded := range runs {
-		r := &mergedRun{number: i, rest: imageDecoder{rest: encoded}}
+		r := &runCursor{number: i, rest: entryDecoder{rest: encoded}}
 		r.rest.next(&r.key, true)
-		if r.rest.bad {
-			return nil, errRun
+		if r.rest.failed {
+			return nil, errCorruptRun
 		}
 		m.heap = append(m.heap, r)
 	}
 	for i := len(m.heap)/2 - 1; i >= 0; i-- {
-		m.sink(i)
+		m.siftDown(i)
 	}
 	return m, nil
 }
 
 // next returns the next entry, valid until the next call, or nil at the end.
-func (m *merger) next() (*imageKey, error) {
+func (m *merger) next() (*keyEntry, error) {
 	if len(m.heap) == 0 {
 		return nil, nil
 	}
@@ -68,32 +68,32 @@ func (m *merger) advance() error {
 	if len(r.rest.rest) == 0 {
 		n := len(m.heap) - 1
 		m.heap[0], m.heap = m.heap[n], m.heap[:n]
-	} else if r.rest.next(&r.key, false); r.rest.bad {
-		return errRun
+	} else if r.rest.next(&r.key, false); r.rest.failed {
+		return errCorruptRun
 	}
-	m.sink(0)
+	m.siftDown(0)
 	return nil
 }
 
 // siftDown restores the heap order below position i.
-func (m *merger) sink(i int) {
+func (m *merger) siftDown(i int) {
 	for {
-		least := i
+		smallest := i
 		for child := 2*i + 1; child <= 2*i+2 && child < len(m.heap); child++ {
-			if m.heap[child].before(m.heap[least]) {
-				least = child
+			if m.heap[child].before(m.heap[smallest]) {
+				smallest = child
 			}
 		}
-		if least == i {
+		if smallest == i {
 			return
 		}
-		m.heap[i], m.heap[least] = m.heap[least], m.heap[i]
-		i = least
+		m.heap[i], m.heap[smallest] = m.heap[smallest], m.heap[i]
+		i = smallest
 	}
 }
 
 // before reports whether r sorts before o in the heap.
-func (r *mergedRun) before(o *mergedRun) bool {
+func (r *runCursor) before(o *runCursor) bool {
 	c := bytes.Compare(r.key.key, o.key.key)
 	return c < 0 || c == 0 && r.number > o.number
 }

@@ -14,12 +14,12 @@ type nodeKeys struct {
 	skip int32
 	// abbreviated[i] holds the eight bytes at offset skip of the i-th key, big endian and zero-padded.
 	// Invariant: the values ascend, and equal values are in key order.
-	heads [fanout]uint64
-	ids   [fanout]ID
+	abbreviated [fanout]uint64
+	ids         [fanout]ID
 }
 
 // abbreviate returns the eight bytes at offset skip of key, big endian and zero-padded.
-func head(key []byte, skip int) uint64 {
+func abbreviate(key []byte, skip int) uint64 {
 	rest := key[skip:]
 	if len(rest) >= 8 {
 		return binary.BigEndian.Uint64(rest)
@@ -53,17 +53,17 @@ func (t *tree) search(k *nodeKeys, key []byte, p ref) (int, bool) {
 	}
 	skip := int(k.skip)
 	if skip > 0 {
-		if c := t.compareSkip(k, key, p); c < 0 {
+		if c := t.comparePrefix(k, key, p); c < 0 {
 			return 0, false
 		} else if c > 0 {
 			return n, false
 		}
 	}
-	want := head(key, skip)
+	want := abbreviate(key, skip)
 	lo, hi := 0, n
 	for lo < hi {
 		mid := int(uint(lo+hi) >> 1)
-		if k.heads[mid] < want {
+		if k.abbreviated[mid] < want {
 			lo = mid + 1
 		} else {
 			hi = mid
@@ -71,7 +71,7 @@ func (t *tree) search(k *nodeKeys, key []byte, p ref) (int, bool) {
 	}
 	// Break ties between equal abbreviated keys by comparing the full keys.
 	end := lo
-	for end < n && k.heads[end] == want {
+	for end < n && k.abbreviated[end] == want {
 		end++
 	}
 	for lo < end {
@@ -91,14 +91,14 @@ func (t *tree) search(k *nodeKeys, key []byte, p ref) (int, bool) {
 
 // comparePrefix compares the start of key with the node's common prefix. It reads the prefix from p if
 // possible, because p is more likely to be in the CPU cache than any key.
-func (t *tree) compareSkip(k *nodeKeys, key []byte, p ref) int {
+func (t *tree) comparePrefix(k *nodeKeys, key []byte, p ref) int {
 	skip := int(k.skip)
 	if p != 0 {
 		if prefix := t.keys.prefix(p); len(prefix) >= skip {
 			return bytes.Compare(key[:min(skip, len(key))], prefix[:skip])
 		}
 	}
-	return t.keys.compareSkip(key, k.ids[0], skip)
+	return t.keys.comparePrefix(key, k.ids[0], skip)
 }
 
 // set replaces the key at slot i with one that sorts into the same slot.
@@ -108,7 +108,7 @@ func (t *tree) set(k *nodeKeys, i int, id ID) {
 	}
 	key := t.keys.key(id)
 	t.shortenSkip(k, key, 0)
-	k.ids[i], k.heads[i] = id, head(key, int(k.skip))
+	k.ids[i], k.abbreviated[i] = id, abbreviate(key, int(k.skip))
 }
 
 // insertSlot inserts a key at slot i of a node that is not full. See search for p.
@@ -118,8 +118,8 @@ func (t *tree) insertSlot(k *nodeKeys, i int, id ID, key []byte, p ref) {
 	}
 	t.shortenSkip(k, key, p)
 	copy(k.ids[i+1:k.n+1], k.ids[i:k.n])
-	copy(k.heads[i+1:k.n+1], k.heads[i:k.n])
-	k.ids[i], k.heads[i] = id, head(key, int(k.skip))
+	copy(k.abbreviated[i+1:k.n+1], k.abbreviated[i:k.n])
+	k.ids[i], k.abbreviated[i] = id, abbreviate(key, int(k.skip))
 	k.n++
 }
 
@@ -128,10 +128,10 @@ func (t *tree) shortenSkip(k *nodeKeys, key []byte, p ref) {
 	if k.n == 0 || k.skip == 0 {
 		return
 	}
-	if t.compareSkip(k, key, p) == 0 {
+	if t.comparePrefix(k, key, p) == 0 {
 		return
 	}
-	if m := t.keys.common(k.ids[0], key); m < int(k.skip) {
+	if m := t.keys.commonPrefixLen(k.ids[0], key); m < int(k.skip) {
 		t.setSkip(k, m)
 	}
 }
@@ -140,7 +140,7 @@ func (t *tree) shortenSkip(k *nodeKeys, key []byte, p ref) {
 func (t *tree) setSkip(k *nodeKeys, skip int) {
 	k.skip = int32(skip)
 	for i := range k.n {
-		k.heads[i] = t.keys.head(k.ids[i], skip)
+		k.abbreviated[i] = t.keys.abbreviatedKey(k.ids[i], skip)
 	}
 }
 
@@ -157,12 +157,12 @@ func (t *tree) lengthenSkip(k *nodeKeys) {
 
 // commonLen returns the length of the common prefix of the node's first and last key.
 func (t *tree) commonLen(k *nodeKeys) int {
-	return t.keys.common(k.ids[k.n-1], t.keys.key(k.ids[0]))
+	return t.keys.commonPrefixLen(k.ids[k.n-1], t.keys.key(k.ids[0]))
 }
 
 func (k *nodeKeys) removeSlot(i int) {
 	copy(k.ids[i:k.n-1], k.ids[i+1:k.n])
-	copy(k.heads[i:k.n-1], k.heads[i+1:k.n])
+	copy(k.abbreviated[i:k.n-1], k.abbreviated[i+1:k.n])
 	k.n--
 }
 
@@ -170,14 +170,14 @@ func (k *nodeKeys) removeSlot(i int) {
 func (k *nodeKeys) moveTail(i int, r *nodeKeys) {
 	r.skip = k.skip
 	r.n = int32(copy(r.ids[:], k.ids[i:k.n]))
-	copy(r.heads[:], k.heads[i:k.n])
+	copy(r.abbreviated[:], k.abbreviated[i:k.n])
 	k.n = int32(i)
 }
 
 // join appends the slots of the right sibling r to k.
 func (t *tree) join(k, r *nodeKeys) {
 	copy(k.ids[k.n:], r.ids[:r.n])
-	copy(k.heads[k.n:], r.heads[:r.n])
+	copy(k.abbreviated[k.n:], r.abbreviated[:r.n])
 	k.n += r.n
 	if m := t.commonLen(k); m != int(k.skip) || m != int(r.skip) {
 		t.setSkip(k, m)

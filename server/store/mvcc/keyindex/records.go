@@ -13,9 +13,9 @@ import (
 //
 // Older revisions are in ascending order. The block has capacity for olderCap of them.
 const (
-	historyHeadLen = 20
-	olderCountAt   = 16
-	olderLen       = 12
+	historyHeaderLen = 20
+	olderCountOffset = 16
+	olderLen         = 12
 
 	// tombstoneBit marks a tombstone in a stored sub revision.
 	tombstoneBit = 1 << 31
@@ -63,7 +63,7 @@ type keyTable struct {
 func (t *keyTable) record(id ID) *keyRecord { return t.records.at(uint32(id)) }
 
 // newRecord creates a record with one revision. The caller must store its key bytes.
-func (t *keyTable) begin(first Revision) ID {
+func (t *keyTable) newRecord(first Revision) ID {
 	id := ID(t.records.add())
 	t.record(id).setNewest(first)
 	return id
@@ -82,7 +82,7 @@ func (t *keyTable) generation(r *keyRecord) (created, version int64) {
 	if r.history == 0 {
 		return r.main, 1
 	}
-	b := t.arena.bytes(r.history, historyHeadLen)
+	b := t.arena.bytes(r.history, historyHeaderLen)
 	return int64(binary.LittleEndian.Uint64(b)), int64(binary.LittleEndian.Uint64(b[8:]))
 }
 
@@ -94,7 +94,7 @@ func (t *keyTable) setGeneration(r *keyRecord, created, version int64) {
 		}
 		t.setOlderCount(r, 0, 0)
 	}
-	putGeneration(t.arena.bytes(r.history, historyHeadLen), created, version)
+	putGeneration(t.arena.bytes(r.history, historyHeaderLen), created, version)
 }
 
 func putGeneration(b []byte, created, version int64) {
@@ -106,7 +106,7 @@ func putGeneration(b []byte, created, version int64) {
 func (t *keyTable) push(r *keyRecord, at Revision, created, version int64) {
 	n := t.olderCount(r)
 	b := t.setOlderCount(r, n+1, 0)
-	putOlder(b[historyHeadLen+n*olderLen:], r.newest())
+	putOlder(b[historyHeaderLen+n*olderLen:], r.newest())
 	putGeneration(b, created, version)
 	r.setNewest(at)
 }
@@ -133,22 +133,22 @@ func (t *keyTable) trim(r *keyRecord, n int) {
 // setOlderCount drops the skip oldest revisions, resizes the list of older revisions to n, and returns the
 // history block.
 func (t *keyTable) setOlderCount(r *keyRecord, n, skip int) []byte {
-	was := t.historyBytes(r)
-	if was != nil && len(was) == historySize(n) {
+	oldBlock := t.historyBytes(r)
+	if oldBlock != nil && len(oldBlock) == historySize(n) {
 		if skip > 0 {
-			copy(was[historyHeadLen:], was[historyHeadLen+skip*olderLen:])
+			copy(oldBlock[historyHeaderLen:], oldBlock[historyHeaderLen+skip*olderLen:])
 		}
-		binary.LittleEndian.PutUint32(was[olderCountAt:], uint32(n))
-		return was
+		binary.LittleEndian.PutUint32(oldBlock[olderCountOffset:], uint32(n))
+		return oldBlock
 	}
 	created, version := t.generation(r)
 	oldRef := r.history
 	newRef, b := t.arena.alloc(historySize(n))
 	putGeneration(b, created, version)
-	binary.LittleEndian.PutUint32(b[olderCountAt:], uint32(n))
-	if was != nil {
-		copy(b[historyHeadLen:], was[historyHeadLen+skip*olderLen:])
-		t.arena.free(oldRef, len(was))
+	binary.LittleEndian.PutUint32(b[olderCountOffset:], uint32(n))
+	if oldBlock != nil {
+		copy(b[historyHeaderLen:], oldBlock[historyHeaderLen+skip*olderLen:])
+		t.arena.free(oldRef, len(oldBlock))
 	}
 	r.history = newRef
 	return b
@@ -162,11 +162,11 @@ func (t *keyTable) freeHistory(r *keyRecord) {
 }
 
 // setOlder sets the older revisions, given newest first, of a record that has none.
-func (t *keyTable) fillOlder(r *keyRecord, older []Revision) {
+func (t *keyTable) setOlder(r *keyRecord, older []Revision) {
 	if len(older) == 0 {
 		return
 	}
-	b := t.setOlderCount(r, len(older), 0)[historyHeadLen:]
+	b := t.setOlderCount(r, len(older), 0)[historyHeaderLen:]
 	for i, at := range older {
 		putOlder(b[(len(older)-1-i)*olderLen:], at)
 	}
@@ -180,7 +180,7 @@ func olderCap(n int) int {
 	return 1 << bits.Len(uint(n-1))
 }
 
-func historySize(n int) int { return historyHeadLen + olderCap(n)*olderLen }
+func historySize(n int) int { return historyHeaderLen + olderCap(n)*olderLen }
 
 // historyBytes returns the history block, or nil if the record has none.
 func (t *keyTable) historyBytes(r *keyRecord) []byte {
@@ -195,7 +195,7 @@ func (t *keyTable) older(r *keyRecord) []byte {
 	if r.history == 0 {
 		return nil
 	}
-	return t.historyBytes(r)[historyHeadLen:]
+	return t.historyBytes(r)[historyHeaderLen:]
 }
 
 // olderCount returns the number of revisions before the latest.
@@ -203,7 +203,7 @@ func (t *keyTable) olderCount(r *keyRecord) int {
 	if r.history == 0 {
 		return 0
 	}
-	return int(binary.LittleEndian.Uint32(t.arena.bytes(r.history, historyHeadLen)[olderCountAt:]))
+	return int(binary.LittleEndian.Uint32(t.arena.bytes(r.history, historyHeaderLen)[olderCountOffset:]))
 }
 
 // revisions returns the number of revisions of a key.
@@ -229,7 +229,7 @@ func olderAt(older []byte, i int) Revision {
 }
 
 // countUpTo returns the number of revisions whose main revision is at most rev.
-func (t *keyTable) upTo(r *keyRecord, rev int64) int {
+func (t *keyTable) countUpTo(r *keyRecord, rev int64) int {
 	n := t.olderCount(r)
 	if r.main <= rev {
 		return n + 1
@@ -248,8 +248,8 @@ func (t *keyTable) upTo(r *keyRecord, rev int64) int {
 }
 
 // revisionBefore returns the last revision of a key before next, and whether it is a put.
-func (t *keyTable) before(r *keyRecord, next Revision) (Revision, bool) {
-	for i := t.upTo(r, next.Main) - 1; i >= 0; i-- {
+func (t *keyTable) revisionBefore(r *keyRecord, next Revision) (Revision, bool) {
+	for i := t.countUpTo(r, next.Main) - 1; i >= 0; i-- {
 		if at := t.revision(r, i); at.Before(next) {
 			return at, !at.Tombstone
 		}

@@ -42,7 +42,7 @@ func (r *run) encode(b []byte) []byte {
 		r.order = append(r.order, sortItem{row: uint32(i)})
 	}
 	r.sort(r.order, 0)
-	var k imageKey
+	var k keyEntry
 	var last []byte
 	for rest := r.order; len(rest) > 0; {
 		n := 1
@@ -50,7 +50,7 @@ func (r *run) encode(b []byte) []byte {
 		for n < len(rest) && bytes.Equal(r.key(rest[n].row), k.key) {
 			n++
 		}
-		r.describe(rest[:n], &k)
+		r.fillEntry(rest[:n], &k)
 		b = k.appendTo(b, last)
 		last, rest = k.key, rest[n:]
 	}
@@ -58,12 +58,12 @@ func (r *run) encode(b []byte) []byte {
 }
 
 // fillEntry sets the revisions of k from the rows of its key.
-func (r *run) describe(of []sortItem, k *imageKey) {
-	newest := &r.rows[of[len(of)-1].row]
+func (r *run) fillEntry(items []sortItem, k *keyEntry) {
+	newest := &r.rows[items[len(items)-1].row]
 	k.newest, k.created, k.version, k.lease = newest.at, newest.created, newest.version, newest.lease
 	k.older = k.older[:0]
-	for i := len(of) - 2; i >= 0; i-- {
-		k.older = append(k.older, r.rows[of[i].row].at)
+	for i := len(items) - 2; i >= 0; i-- {
+		k.older = append(k.older, r.rows[items[i].row].at)
 	}
 }
 

@@ -2,11 +2,11 @@ package keyindex
 
 // slabChunk is the chunk type of a slab: many small values or a few large ones, so that an index with few
 // keys uses little memory.
-type chunkOf[T any] interface{ ~[256]T | ~[4]T }
+type slabChunk[T any] interface{ ~[256]T | ~[4]T }
 
 // slab stores values of one type and addresses them by ID, starting at 1, so the garbage collector has no
 // pointers to follow. Chunks never move, so a *T stays valid when values are added.
-type slab[T any, C chunkOf[T]] struct {
+type slab[T any, C slabChunk[T]] struct {
 	chunks []*C
 	// free is a stack of released IDs, split into segments so that a long list is never copied while readers
 	// wait. Only the last segment has fewer than freeSegmentLen IDs.
@@ -16,7 +16,7 @@ type slab[T any, C chunkOf[T]] struct {
 }
 
 // freeSegmentLen is the number of IDs per segment of the free list.
-const freePart = 4 << 10
+const freeSegmentLen = 4 << 10
 
 func (s *slab[T, C]) at(id uint32) *T {
 	var c C
@@ -48,7 +48,7 @@ func (s *slab[T, C]) drop(id uint32) {
 	var zero T
 	*s.at(id) = zero
 	n := len(s.free)
-	if n == 0 || len(s.free[n-1]) == freePart {
+	if n == 0 || len(s.free[n-1]) == freeSegmentLen {
 		s.free = append(s.free, nil)
 		n++
 	}
@@ -61,5 +61,5 @@ func (s *slab[T, C]) count() int {
 	if n == 0 {
 		return int(s.used)
 	}
-	return int(s.used) - (n-1)*freePart - len(s.free[n-1])
+	return int(s.used) - (n-1)*freeSegmentLen - len(s.free[n-1])
 }

@@ -5,13 +5,13 @@ import (
 	"testing"
 )
 
-func TestSlabUsesNumbersAgain(t *testing.T) {
+func TestSlabReusesIDs(t *testing.T) {
 	var s slab[uint64, [256]uint64]
 	rng := rand.New(rand.NewPCG(1, 2))
 	taken := map[uint32]uint64{}
 	most := 0
 	for round := range 6 {
-		for i := range 3 * freePart {
+		for i := range 3 * freeSegmentLen {
 			id := s.add()
 			if _, twice := taken[id]; twice || *s.at(id) != 0 {
 				t.Fatalf("number %d was given out twice, or has the value %d", id, *s.at(id))

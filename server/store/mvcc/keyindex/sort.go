@@ -8,12 +8,12 @@ import (
 
 // sortItem is a row of a run, with the eight key bytes currently being compared.
 type sortItem struct {
-	head uint64
-	row  uint32
+	abbreviated uint64
+	row         uint32
 }
 
 // minRadixRows is the number of rows from which a radix sort beats a comparison sort.
-const radixRows = 128
+const minRadixRows = 128
 
 // sort sorts rows by key, and rows of the same key by revision. All keys must share their first skip bytes.
 // It compares eight bytes at a time, starting where the keys first differ.
@@ -21,23 +21,25 @@ func (r *run) sort(part []sortItem, skip int) {
 	if len(part) < 2 {
 		return
 	}
-	skip = r.shared(part, skip)
+	skip = r.commonPrefixLen(part, skip)
 	for i := range part {
-		part[i].head = head(r.key(part[i].row), skip)
+		part[i].abbreviated = abbreviate(r.key(part[i].row), skip)
 	}
-	if len(part) >= radixRows {
-		r.radix(part)
+	if len(part) >= minRadixRows {
+		r.radixSort(part)
 	} else {
-		slices.SortFunc(part, func(a, b sortItem) int { return cmp.Or(cmp.Compare(a.head, b.head), cmp.Compare(a.row, b.row)) })
+		slices.SortFunc(part, func(a, b sortItem) int {
+			return cmp.Or(cmp.Compare(a.abbreviated, b.abbreviated), cmp.Compare(a.row, b.row))
+		})
 	}
-	if part[0].head == part[len(part)-1].head {
+	if part[0].abbreviated == part[len(part)-1].abbreviated {
 		// The keys are equal, or differ only in the number of trailing zero bytes.
 		slices.SortStableFunc(part, func(a, b sortItem) int { return bytes.Compare(r.key(a.row), r.key(b.row)) })
 		return
 	}
 	for len(part) > 0 {
 		n := 1
-		for n < len(part) && part[n].head == part[0].head {
+		for n < len(part) && part[n].abbreviated == part[0].abbreviated {
 			n++
 		}
 		r.sort(part[:n], skip)
@@ -46,10 +48,10 @@ func (r *run) sort(part []sortItem, skip int) {
 }
 
 // radixSort stably sorts items by abbreviated key. It skips byte positions that are equal in all items.
-func (r *run) radix(part []sortItem) {
+func (r *run) radixSort(part []sortItem) {
 	var differ uint64
 	for i := range part {
-		differ |= part[i].head ^ part[0].head
+		differ |= part[i].abbreviated ^ part[0].abbreviated
 	}
 	r.spare = slices.Grow(r.spare[:0], len(part))
 	from, to := part, r.spare[:len(part)]
@@ -59,7 +61,7 @@ func (r *run) radix(part []sortItem) {
 		}
 		var at [256]int
 		for i := range from {
-			at[byte(from[i].head>>shift)]++
+			at[byte(from[i].abbreviated>>shift)]++
 		}
 		next := 0
 		for b, n := range at {
@@ -67,7 +69,7 @@ func (r *run) radix(part []sortItem) {
 			next += n
 		}
 		for _, h := range from {
-			b := byte(h.head >> shift)
+			b := byte(h.abbreviated >> shift)
 			to[at[b]] = h
 			at[b]++
 		}
@@ -80,7 +82,7 @@ func (r *run) radix(part []sortItem) {
 
 // commonPrefixLen returns the length of the common prefix of the rows' keys, which is known to be at least
 // skip.
-func (r *run) shared(part []sortItem, skip int) int {
+func (r *run) commonPrefixLen(part []sortItem, skip int) int {
 	first := r.key(part[0].row)
 	for i := 1; i < len(part) && len(first) > skip; i++ {
 		first = first[:commonPrefix(first, r.key(part[i].row))]

@@ -10,7 +10,7 @@ import (
 // take about as much memory as the checkpoint, and WriteSorted or Index merges them. A Sorter is not safe for
 // concurrent use.
 type Sorter struct {
-	open run
+	current run
 	// runs holds the sorted, encoded runs, oldest first.
 	runs [][]byte
 	// sizeBytes is the total size of runs.
@@ -19,11 +19,11 @@ type Sorter struct {
 }
 
 // NewSorter returns an empty Sorter.
-func NewSorter() *Sorter { return &Sorter{open: run{rows: make([]runRow, 0, runRows)}} }
+func NewSorter() *Sorter { return &Sorter{current: run{rows: make([]runRow, 0, runRows)}} }
 
 // Add adds the next revision, with the create revision, version and lease of its row. It does not retain key.
 func (s *Sorter) Add(key []byte, at Revision, created, version, lease int64) {
-	r := &s.open
+	r := &s.current
 	r.keys = append(r.keys, key...)
 	r.rows = append(r.rows, runRow{at, created, version, lease, len(r.keys)})
 	if r.full() {
@@ -32,24 +32,24 @@ func (s *Sorter) Add(key []byte, at Revision, created, version, lease int64) {
 }
 
 func (s *Sorter) endRun() {
-	s.scratch = s.open.encode(s.scratch[:0])
+	s.scratch = s.current.encode(s.scratch[:0])
 	s.runs = append(s.runs, append([]byte(nil), s.scratch...))
 	s.sizeBytes += len(s.scratch)
-	s.open.reset()
+	s.current.reset()
 }
 
 // End must be called after the last Add.
 func (s *Sorter) End() {
-	if len(s.open.rows) > 0 {
+	if len(s.current.rows) > 0 {
 		s.endRun()
 	}
-	s.open, s.scratch = run{}, nil
+	s.current, s.scratch = run{}, nil
 }
 
 // WriteSorted merges ended sorters into a checkpoint, and writes the header last. Each sorter's revisions
 // must be newer than those of the sorters before it. onLeasedKey is called for each live key with a lease,
 // even if the error is ErrKeyHistoryTooLarge, and must not retain key.
-func WriteSorted(w io.WriterAt, h ImageHeader, sorters []*Sorter, leased func(lease int64, key []byte)) error {
+func WriteSorted(w io.WriterAt, h CheckpointHeader, sorters []*Sorter, onLeasedKey func(lease int64, key []byte)) error {
 	var runs [][]byte
 	for _, s := range sorters {
 		runs = append(runs, s.runs...)
@@ -58,8 +58,8 @@ func WriteSorted(w io.WriterAt, h ImageHeader, sorters []*Sorter, leased func(le
 	if err != nil {
 		return err
 	}
-	iw := newImageWriter(io.NewOffsetWriter(w, imageHeaderBytes))
-	var long error
+	iw := newBlockWriter(io.NewOffsetWriter(w, checkpointHeaderBytes))
+	var errTooLarge error
 	for {
 		k, err := m.next()
 		if err != nil {
@@ -69,20 +69,20 @@ func WriteSorted(w io.WriterAt, h ImageHeader, sorters []*Sorter, leased func(le
 			break
 		}
 		if k.lease != 0 {
-			leased(k.lease, k.key)
+			onLeasedKey(k.lease, k.key)
 		}
-		if long != nil {
+		if errTooLarge != nil {
 			continue
 		}
-		if err := iw.key(k); errors.Is(err, ErrLongKey) {
-			long = err
+		if err := iw.writeKey(k); errors.Is(err, ErrKeyHistoryTooLarge) {
+			errTooLarge = err
 		} else if err != nil {
 			return err
 		}
 		h.keys++
 	}
-	if long != nil {
-		return long
+	if errTooLarge != nil {
+		return errTooLarge
 	}
 	if err := iw.end(); err != nil {
 		return err

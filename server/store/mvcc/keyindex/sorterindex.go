@@ -49,46 +49,46 @@ type sortedBuilder struct {
 	index *Index
 	build treeBuilder
 	// unstored holds the most recent keys, which belong to one leaf and are stored together.
-	open sortedKeys
+	unstored sortedKeys
 	// hashes[i] is the hash of the key with the ID i+1. The hash table is filled at the end,
 	// when its size is known.
 	hashes []uint64
 }
 
-func (b *sortedBuilder) add(k *imageKey) {
-	id := b.index.begin(k)
+func (b *sortedBuilder) add(k *keyEntry) {
+	id := b.index.recordFromEntry(k)
 	b.hashes = append(b.hashes, b.index.hash(k.key))
-	if b.open.add(id, k.key); len(b.open.ids) == fanout {
+	if b.unstored.add(id, k.key); len(b.unstored.ids) == fanout {
 		b.store()
 	}
 }
 
 func (b *sortedBuilder) store() {
-	b.index.keys.storeSorted(&b.open)
-	for _, id := range b.open.ids {
+	b.index.keys.storeSorted(&b.unstored)
+	for _, id := range b.unstored.ids {
 		b.build.add(id, b.index.record(id).live())
 	}
-	b.open.reset()
+	b.unstored.reset()
 }
 
 func (b *sortedBuilder) end() {
 	b.store()
 	b.build.finish()
-	b.index.table.expect(uint32(len(b.hashes)))
+	b.index.table.reserve(uint32(len(b.hashes)))
 	for i, h := range b.hashes {
 		id := ID(i + 1)
-		b.index.chain(id, b.index.record(id), h)
+		b.index.prependToChain(id, b.index.record(id), h)
 	}
 }
 
 // recordFromEntry creates the record for an entry. The caller must store its key bytes.
-func (x *Index) begin(k *imageKey) ID {
-	id := x.keys.begin(k.newest)
+func (x *Index) recordFromEntry(k *keyEntry) ID {
+	id := x.keys.newRecord(k.newest)
 	r := x.record(id)
 	if !k.newest.Tombstone {
 		x.keys.setGeneration(r, k.created, k.version)
 	}
-	x.keys.fillOlder(r, k.older)
+	x.keys.setOlder(r, k.older)
 	x.leases.set(id, k.lease)
 	return id
 }

@@ -41,11 +41,11 @@ type branch struct {
 }
 
 // visibility selects whether a count includes staged changes.
-type moment bool
+type visibility bool
 
 const (
-	now       moment = false
-	published moment = true
+	withStaged    visibility = false
+	publishedOnly visibility = true
 )
 
 // tree is a B+ tree of the keys that tracks the number of live keys in each subtree. Nodes refer to each
@@ -68,13 +68,13 @@ func newTree(keys *keyTable) tree {
 }
 
 // leafSlot returns the first slot of a leaf whose key is >= key.
-func (t *tree) pos(l *leaf, key []byte) int {
+func (t *tree) leafSlot(l *leaf, key []byte) int {
 	i, _ := t.search(&l.nodeKeys, key, l.prefix)
 	return i
 }
 
 // childSlot returns the slot of the child whose subtree contains key, or would contain it.
-func (t *tree) slot(b *branch, key []byte) int {
+func (t *tree) childSlot(b *branch, key []byte) int {
 	i, found := t.search(&b.nodeKeys, key, 0)
 	if !found && i > 0 {
 		i--
@@ -87,7 +87,7 @@ func (t *tree) publish() { t.batch++ }
 
 // mutableLeaf returns a leaf for modification. On the first call in a batch, it saves the published live
 // bits.
-func (t *tree) changing(node uint32) *leaf {
+func (t *tree) mutableLeaf(node uint32) *leaf {
 	l := t.leaves.at(node)
 	if l.batch != t.batch {
 		l.publishedLive, l.batch = l.live, t.batch
@@ -96,7 +96,7 @@ func (t *tree) changing(node uint32) *leaf {
 }
 
 // mutableBranch is like mutableLeaf for a branch.
-func (t *tree) changingBranch(node uint32) *branch {
+func (t *tree) mutableBranch(node uint32) *branch {
 	b := t.branches.at(node)
 	if b.batch != t.batch {
 		b.publishedLive, b.batch = b.live, t.batch
@@ -105,39 +105,39 @@ func (t *tree) changingBranch(node uint32) *branch {
 }
 
 // liveMask returns the bitmask of a leaf's live keys.
-func (t *tree) liveIn(l *leaf, at moment) uint64 {
-	if at == published && l.batch == t.batch {
+func (t *tree) liveMask(l *leaf, at visibility) uint64 {
+	if at == publishedOnly && l.batch == t.batch {
 		return l.publishedLive
 	}
 	return l.live
 }
 
 // liveCounts returns the number of live keys under each child of a branch.
-func (t *tree) counts(b *branch, at moment) *[fanout]uint32 {
-	if at == published && b.batch == t.batch {
+func (t *tree) liveCounts(b *branch, at visibility) *[fanout]uint32 {
+	if at == publishedOnly && b.batch == t.batch {
 		return &b.publishedLive
 	}
 	return &b.live
 }
 
 // rank returns the number of live keys less than key.
-func (t *tree) rank(key []byte, at moment) int64 {
+func (t *tree) rank(key []byte, at visibility) int64 {
 	var n int64
 	node := t.root
 	for h := t.height; h > 0; h-- {
 		b := t.branches.at(node)
-		i := t.slot(b, key)
-		for _, c := range t.counts(b, at)[:i] {
+		i := t.childSlot(b, key)
+		for _, c := range t.liveCounts(b, at)[:i] {
 			n += int64(c)
 		}
 		node = b.children[i]
 	}
 	l := t.leaves.at(node)
-	return n + int64(bits.OnesCount64(t.liveIn(l, at)&(1<<t.pos(l, key)-1)))
+	return n + int64(bits.OnesCount64(t.liveMask(l, at)&(1<<t.leafSlot(l, key)-1)))
 }
 
 // count returns the number of live keys in from <= key < to. A nil to is unbounded.
-func (t *tree) count(from, to []byte, at moment) int64 {
+func (t *tree) count(from, to []byte, at visibility) int64 {
 	if to == nil {
 		return int64(t.liveUnder(t.root, t.height, at)) - t.rank(from, at)
 	}
@@ -147,13 +147,13 @@ func (t *tree) count(from, to []byte, at moment) int64 {
 	return t.rank(to, at) - t.rank(from, at)
 }
 
-func (t *tree) liveUnder(node uint32, height int, at moment) uint32 {
+func (t *tree) liveUnder(node uint32, height int, at visibility) uint32 {
 	if height == 0 {
-		return uint32(bits.OnesCount64(t.liveIn(t.leaves.at(node), at)))
+		return uint32(bits.OnesCount64(t.liveMask(t.leaves.at(node), at)))
 	}
 	b := t.branches.at(node)
 	var n uint32
-	for _, c := range t.counts(b, at)[:b.n] {
+	for _, c := range t.liveCounts(b, at)[:b.n] {
 		n += c
 	}
 	return n
@@ -162,15 +162,15 @@ func (t *tree) liveUnder(node uint32, height int, at moment) uint32 {
 // estimateUnder estimates the number of keys in from <= key < to under a node; nil is unbounded.
 func (t *tree) estimateUnder(node uint32, height int, from, to []byte) (n int) {
 	if height == 0 {
-		return bits.OnesCount64(t.slotsIn(t.leaves.at(node), from, to))
+		return bits.OnesCount64(t.slotMask(t.leaves.at(node), from, to))
 	}
 	b := t.branches.at(node)
 	first, last := 0, int(b.n)-1
 	if from != nil {
-		first = t.slot(b, from)
+		first = t.childSlot(b, from)
 	}
 	if to != nil {
-		last = t.slot(b, to)
+		last = t.childSlot(b, to)
 	}
 	if first >= last {
 		return t.estimateUnder(b.children[first], height-1, from, to)
@@ -207,10 +207,10 @@ func (t *tree) ascendUnder(node uint32, height int, from, to []byte, fn func(ID,
 	b := t.branches.at(node)
 	i, last := 0, int(b.n)-1
 	if from != nil {
-		i = t.slot(b, from)
+		i = t.childSlot(b, from)
 	}
 	if to != nil {
-		last = t.slot(b, to)
+		last = t.childSlot(b, to)
 	}
 	for ; i <= last; i++ {
 		edge := to
@@ -228,10 +228,10 @@ func (t *tree) ascendUnder(node uint32, height int, from, to []byte, fn func(ID,
 func (t *tree) ascendLeaf(l *leaf, from, to []byte, fn func(ID, bool) bool) bool {
 	i, end := 0, int(l.n)
 	if from != nil {
-		i = t.pos(l, from)
+		i = t.leafSlot(l, from)
 	}
 	if to != nil {
-		end = t.pos(l, to)
+		end = t.leafSlot(l, to)
 	}
 	for ; i < end; i++ {
 		if !fn(l.ids[i], l.live>>i&1 == 1) {
@@ -245,8 +245,8 @@ func (t *tree) ascendLeaf(l *leaf, from, to []byte, fn func(ID, bool) bool) bool
 func (t *tree) setLive(key []byte, live bool) {
 	node := t.root
 	for h := t.height; h > 0; h-- {
-		b := t.changingBranch(node)
-		i := t.slot(b, key)
+		b := t.mutableBranch(node)
+		i := t.childSlot(b, key)
 		if live {
 			b.live[i]++
 		} else {
@@ -254,6 +254,6 @@ func (t *tree) setLive(key []byte, live bool) {
 		}
 		node = b.children[i]
 	}
-	l := t.changing(node)
-	l.live ^= 1 << t.pos(l, key)
+	l := t.mutableLeaf(node)
+	l.live ^= 1 << t.leafSlot(l, key)
 }

@@ -5,21 +5,21 @@ package keyindex
 type treeBuilder struct {
 	tree *tree
 	// level lists the nodes of the level being built, in order. current is the leaf being filled.
-	level []uint32
-	open  *leaf
+	level   []uint32
+	current *leaf
 }
 
 // add appends a key, which must be greater than all previous keys.
 func (b *treeBuilder) add(id ID, live bool) {
-	if b.open == nil || b.open.n == fanout {
-		b.close()
+	if b.current == nil || b.current.n == fanout {
+		b.finishLeaf()
 		node := b.tree.root // the leaf of the empty tree
-		if b.open != nil {
+		if b.current != nil {
 			node = b.tree.leaves.add()
 		}
-		b.level, b.open = append(b.level, node), b.tree.leaves.at(node)
+		b.level, b.current = append(b.level, node), b.tree.leaves.at(node)
 	}
-	l := b.open
+	l := b.current
 	l.ids[l.n] = id
 	if live {
 		l.live |= 1 << l.n
@@ -27,16 +27,16 @@ func (b *treeBuilder) add(id ID, live bool) {
 	l.n++
 }
 
-func (b *treeBuilder) close() {
-	if b.open != nil {
-		b.tree.setSkip(&b.open.nodeKeys, b.tree.commonLen(&b.open.nodeKeys))
-		b.tree.setPrefix(b.open, b.tree.firstPrefix(b.open))
+func (b *treeBuilder) finishLeaf() {
+	if b.current != nil {
+		b.tree.setSkip(&b.current.nodeKeys, b.tree.commonLen(&b.current.nodeKeys))
+		b.tree.setPrefix(b.current, b.tree.firstPrefix(b.current))
 	}
 }
 
 // finish builds the branch levels above the leaves.
 func (b *treeBuilder) finish() {
-	b.close()
+	b.finishLeaf()
 	t := b.tree
 	for len(b.level) > 1 {
 		above := b.level[:0] // may overwrite b.level in place, because rest always stays ahead
@@ -56,7 +56,7 @@ func (b *treeBuilder) finish() {
 // fillBranch sets the children of an empty branch. They must have the tree's current height.
 func (t *tree) fillBranch(b *branch, children []uint32) {
 	for i, child := range children {
-		b.children[i], b.live[i], b.ids[i] = child, t.liveUnder(child, t.height, now), t.firstUnder(child, t.height)
+		b.children[i], b.live[i], b.ids[i] = child, t.liveUnder(child, t.height, withStaged), t.firstUnder(child, t.height)
 	}
 	b.n = int32(len(children))
 	t.setSkip(&b.nodeKeys, t.commonLen(&b.nodeKeys))

@@ -9,7 +9,7 @@ func (t *tree) insert(id ID, key []byte, live bool) {
 		return
 	}
 	root := t.branches.add()
-	b := t.changingBranch(root)
+	b := t.mutableBranch(root)
 	t.addChild(b, 0, t.root, t.height)
 	t.addChild(b, 1, right, t.height)
 	t.root = root
@@ -24,8 +24,8 @@ func (t *tree) refresh(b *branch, i, height int) {
 
 // recount recomputes the live counts for the i-th child of a mutable branch.
 func (t *tree) recount(b *branch, i, height int) {
-	b.live[i] = t.liveUnder(b.children[i], height, now)
-	b.publishedLive[i] = t.liveUnder(b.children[i], height, published)
+	b.live[i] = t.liveUnder(b.children[i], height, withStaged)
+	b.publishedLive[i] = t.liveUnder(b.children[i], height, publishedOnly)
 }
 
 // insertUnder inserts a key into the subtree at node. If node had to be split, it returns the new right
@@ -34,10 +34,10 @@ func (t *tree) insertUnder(node uint32, height int, id ID, key []byte, live bool
 	if height == 0 {
 		return t.insertLeaf(node, id, key, live)
 	}
-	b := t.changingBranch(node)
-	i := t.slot(b, key)
+	b := t.mutableBranch(node)
+	i := t.childSlot(b, key)
 	if height == 1 && i > 0 && t.spill(b, i, key) {
-		i = t.slot(b, key)
+		i = t.childSlot(b, key)
 	}
 	right, split := t.insertUnder(b.children[i], height-1, id, key, live)
 	if !split {
@@ -52,15 +52,15 @@ func (t *tree) insertUnder(node uint32, height int, id ID, key []byte, live bool
 }
 
 func (t *tree) insertLeaf(node uint32, id ID, key []byte, live bool) (uint32, bool) {
-	l := t.changing(node)
-	i := t.pos(l, key)
+	l := t.mutableLeaf(node)
+	i := t.leafSlot(l, key)
 	if int(l.n) < fanout {
 		t.addKey(l, i, id, key, live)
 		return 0, false
 	}
 	right := t.leaves.add()
-	r := t.changing(right)
-	keep := keepAt(i)
+	r := t.mutableLeaf(right)
+	keep := splitPoint(i)
 	l.moveLive(keep, r)
 	l.moveTail(keep, &r.nodeKeys)
 	t.choosePrefix(r, l.prefix)
@@ -79,9 +79,9 @@ func (t *tree) spill(b *branch, i int, key []byte) bool {
 	if t.leaves.at(b.children[i]).n < fanout || t.leaves.at(b.children[i-1]).n > spillBelow {
 		return false
 	}
-	l, r := t.changing(b.children[i-1]), t.changing(b.children[i])
+	l, r := t.mutableLeaf(b.children[i-1]), t.mutableLeaf(b.children[i])
 	n := (fanout - int(l.n)) / 2
-	if t.pos(r, key) >= fanout*3/4 {
+	if t.leafSlot(r, key) >= fanout*3/4 {
 		n = fanout - int(l.n) - lateKeys
 	}
 	var rest leaf
@@ -99,7 +99,7 @@ func (t *tree) spill(b *branch, i int, key []byte) bool {
 
 // splitPoint returns how many slots a full node keeps when it is split to insert at slot i. An insert at the
 // end starts a new node, so that ascending keys leave full nodes behind.
-func keepAt(i int) int {
+func splitPoint(i int) int {
 	if i == fanout {
 		return fanout
 	}
@@ -130,12 +130,12 @@ func (t *tree) choosePrefix(l *leaf, p ref) {
 	if p != 0 && l.n > 0 {
 		prefix := t.keys.prefix(p)
 		gain := skip - len(prefix)
-		if gain >= 0 && gain*int(l.n) < 2*(prefixHeadLen+skip) && bytes.HasPrefix(t.keys.key(l.ids[0]), prefix) {
+		if gain >= 0 && gain*int(l.n) < 2*(prefixHeaderLen+skip) && bytes.HasPrefix(t.keys.key(l.ids[0]), prefix) {
 			t.setPrefix(l, p)
 			return
 		}
 	}
-	t.keys.share(l.ids[:l.n], skip)
+	t.keys.sharePrefix(l.ids[:l.n], skip)
 	t.setPrefix(l, t.firstPrefix(l))
 }
 
@@ -177,14 +177,14 @@ func (l *leaf) joinLive(r *leaf) {
 
 // insertChild adds a child of the given height at slot i of a branch.
 func (t *tree) insertChild(node uint32, i int, child uint32, height int) (uint32, bool) {
-	b := t.changingBranch(node)
+	b := t.mutableBranch(node)
 	if int(b.n) < fanout {
 		t.addChild(b, i, child, height)
 		return 0, false
 	}
 	right := t.branches.add()
-	r := t.changingBranch(right)
-	keep := keepAt(i)
+	r := t.mutableBranch(right)
+	keep := splitPoint(i)
 	copy(r.children[:], b.children[keep:])
 	copy(r.live[:], b.live[keep:])
 	copy(r.publishedLive[:], b.publishedLive[keep:])
@@ -235,15 +235,15 @@ func (t *tree) remove(key []byte) {
 // removeUnder removes a key from the subtree at node, and returns the number of slots that node still uses.
 func (t *tree) removeUnder(node uint32, height int, key []byte) int {
 	if height == 0 {
-		l := t.changing(node)
-		l.remove(t.pos(l, key))
+		l := t.mutableLeaf(node)
+		l.remove(t.leafSlot(l, key))
 		if l.n == 0 {
 			t.setPrefix(l, 0)
 		}
 		return int(l.n)
 	}
-	b := t.changingBranch(node)
-	i := t.slot(b, key)
+	b := t.mutableBranch(node)
+	i := t.childSlot(b, key)
 	left := t.removeUnder(b.children[i], height-1, key)
 	if left == 0 {
 		t.dropNode(b.children[i], height-1)
@@ -280,9 +280,9 @@ func (t *tree) merge(b *branch, i, height int) bool {
 	l, r := b.children[i], b.children[i+1]
 	var merged bool
 	if height == 0 {
-		merged = t.takeLeaf(t.changing(l), t.changing(r))
+		merged = t.mergeLeaves(t.mutableLeaf(l), t.mutableLeaf(r))
 	} else {
-		merged = t.takeBranch(t.changingBranch(l), t.changingBranch(r))
+		merged = t.mergeBranches(t.mutableBranch(l), t.mutableBranch(r))
 	}
 	if !merged {
 		return false
@@ -293,7 +293,7 @@ func (t *tree) merge(b *branch, i, height int) bool {
 	return true
 }
 
-func (t *tree) takeLeaf(l, r *leaf) bool {
+func (t *tree) mergeLeaves(l, r *leaf) bool {
 	if l.n+r.n > mergeBelow {
 		return false
 	}
@@ -304,7 +304,7 @@ func (t *tree) takeLeaf(l, r *leaf) bool {
 	return true
 }
 
-func (t *tree) takeBranch(b, r *branch) bool {
+func (t *tree) mergeBranches(b, r *branch) bool {
 	if b.n+r.n > mergeBelow {
 		return false
 	}

@@ -1,7 +1,7 @@
 package keyindex
 
 // MaxPrefetchKeys is the maximum number of keys for one Prefetch call.
-const WarmKeys = 32
+const MaxPrefetchKeys = 32
 
 // Prefetch loads the index data that Put needs for up to MaxPrefetchKeys keys into the CPU cache. Put alone
 // incurs several dependent cache misses per key, whereas Prefetch overlaps the misses of all keys. It changes
@@ -9,13 +9,13 @@ const WarmKeys = 32
 //
 // Prefetching saves 0.6 µs, or about 8%, of the CPU time of a put to one of 300,000 keys. To measure it, run
 // `go test -bench ApplyRandom ./server/store/state` with and without the call in applier.applyEntry.
-func (x *Index) Warm(keys [][]byte) (read uint32) {
-	var tags, links [WarmKeys]uint32
+func (x *Index) Prefetch(keys [][]byte) (read uint32) {
+	var tags, links [MaxPrefetchKeys]uint32
 	for i, key := range keys {
 		h := x.hash(key)
 		tags[i], links[i] = linkTag(h), *x.table.chainOf(h)
 	}
-	var records [WarmKeys]*keyRecord
+	var records [MaxPrefetchKeys]*keyRecord
 	for i := range keys {
 		for link := links[i]; link != 0 && records[i] == nil; {
 			r := x.record(ID(link & linkIDMask))

@@ -6,7 +6,7 @@ import (
 )
 
 // Keys in any state can be prefetched, without changing the index.
-func TestWarm(t *testing.T) {
+func TestPrefetch(t *testing.T) {
 	fill := func() (x *Index, keys [][]byte) {
 		x, main := New(), int64(0)
 		put := func(key []byte) {
@@ -14,7 +14,7 @@ func TestWarm(t *testing.T) {
 			x.Put(key, Revision{Main: main}, 0)
 		}
 		keys = [][]byte{{}, []byte("unknown")}
-		for i := range WarmKeys - len(keys) {
+		for i := range MaxPrefetchKeys - len(keys) {
 			key := fmt.Appendf(nil, "key/%d", i)
 			keys = append(keys, key)
 			for range 1 + i%5 {
@@ -33,13 +33,13 @@ func TestWarm(t *testing.T) {
 		return x, keys
 	}
 	warmed, keys := fill()
-	if warmed.Warm(keys) == 0 {
+	if warmed.Prefetch(keys) == 0 {
 		t.Error("nothing was read")
 	}
 	for _, key := range keys {
-		warmed.Warm([][]byte{key})
+		warmed.Prefetch([][]byte{key})
 	}
-	New().Warm(keys)
+	New().Prefetch(keys)
 	if other, _ := fill(); warmed.Compare(other) != nil {
 		t.Error(warmed.Compare(other))
 	}

@@ -54,7 +54,7 @@ func (m *FS) FlipBit(name string, bit int64) error {
 
 // InjectBitRot makes reads return one bit inverted, as on a failing disk, until the byte is overwritten or
 // ClearBitRot is called. Bits are numbered as in FlipBit.
-func (m *FS) Rot(name string, bit int64) error {
+func (m *FS) InjectBitRot(name string, bit int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n, err := m.find("rot", name)
@@ -69,10 +69,10 @@ func (m *FS) Rot(name string, bit int64) error {
 }
 
 // ClearBitRot removes all injected bit rot.
-func (m *FS) Mend() {
+func (m *FS) ClearBitRot() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.root.mend()
+	m.root.clearRot()
 }
 
 // Clone copies all files, but not the locks or pending faults. The copy uses its own seed.
@@ -80,7 +80,7 @@ func (m *FS) Clone(seed uint64) *FS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := New(seed)
-	c.root = m.root.clone(map[*node]*node{})
+	c.root = m.root.clone(map[*inode]*inode{})
 	c.capacity = m.capacity
 	return c
 }
@@ -101,7 +101,7 @@ func (m *FS) Syncs() int {
 
 // beginOp counts a mutating operation. If err is not nil, the operation must not happen. If crashErr is not
 // nil, the operation must happen without being synced, and then return crashErr.
-func (m *FS) step() (stop, err error) {
+func (m *FS) beginOp() (crashErr, err error) {
 	if m.crashed {
 		return nil, ErrCrashed
 	}
@@ -129,7 +129,7 @@ func (m *FS) syncFails() bool {
 }
 
 // writableBytes returns how many of length bytes fit on the disk if they are written at offset.
-func (m *FS) room(n *node, offset int64, length int) int {
+func (m *FS) writableBytes(n *inode, offset int64, length int) int {
 	if m.capacity < 0 {
 		return length
 	}

@@ -9,7 +9,7 @@ import (
 // file is an open file. It stays usable after a Rename or Remove, but not after a Crash.
 type file struct {
 	fs         *FS
-	node       *node
+	node       *inode
 	name       string
 	generation int
 	closed     bool
@@ -57,18 +57,18 @@ func (f *file) WriteAt(p []byte, offset int64) (int, error) {
 	if err := f.usable(); err != nil {
 		return 0, err
 	}
-	stop, err := f.fs.step()
+	crashErr, err := f.fs.beginOp()
 	if err != nil {
 		return 0, err
 	}
-	fits := f.fs.room(f.node, offset, len(p))
+	fits := f.fs.writableBytes(f.node, offset, len(p))
 	if fits > 0 {
 		f.node.write(p[:fits], offset)
 	}
 	if fits < len(p) {
 		return fits, pathError("write", f.name, syscall.ENOSPC)
 	}
-	return fits, stop
+	return fits, crashErr
 }
 
 // Truncate implements disk.File.
@@ -78,12 +78,12 @@ func (f *file) Truncate(sizeBytes int64) error {
 	if err := f.usable(); err != nil {
 		return err
 	}
-	stop, err := f.fs.step()
+	crashErr, err := f.fs.beginOp()
 	if err != nil {
 		return err
 	}
 	f.node.resize(sizeBytes)
-	return stop
+	return crashErr
 }
 
 // SizeBytes implements disk.File.
@@ -104,12 +104,12 @@ func (f *file) Sync() error {
 	if err := f.usable(); err != nil {
 		return err
 	}
-	stop, err := f.fs.step()
+	crashErr, err := f.fs.beginOp()
 	if err != nil {
 		return err
 	}
-	if stop != nil {
-		return stop // Crash decides how much of the sync took effect
+	if crashErr != nil {
+		return crashErr // Crash decides how much of the sync took effect
 	}
 	if f.fs.syncFails() {
 		clear(f.node.dirty)

@@ -39,7 +39,7 @@ var ErrSync = errors.New("memdisk: input/output error")
 type FS struct {
 	mu    sync.Mutex
 	rng   *rand.Rand
-	root  *node
+	root  *inode
 	locks map[string]bool
 
 	generation int  // counts crashes; handles from an earlier generation are invalid
@@ -57,7 +57,7 @@ var _ disk.FS = (*FS)(nil)
 func New(seed uint64) *FS {
 	return &FS{
 		rng:        rand.New(rand.NewPCG(seed, 0x6d656d6469736b)),
-		root:       newFolder(),
+		root:       newDir(),
 		locks:      map[string]bool{},
 		crashIn:    -1,
 		failSyncIn: -1,
@@ -69,25 +69,25 @@ func New(seed uint64) *FS {
 func (m *FS) Create(name string) (disk.File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	stop, err := m.step()
+	crashErr, err := m.beginOp()
 	if err != nil {
 		return nil, err
 	}
-	folder, base, err := m.parent("create", name)
+	parentDir, base, err := m.parent("create", name)
 	if err != nil {
 		return nil, err
 	}
-	n := folder.names[base]
+	n := parentDir.names[base]
 	switch {
 	case n == nil:
 		n = newFile()
-		folder.change(nameOp{add: base, node: n})
-	case n.isFolder():
+		parentDir.change(dirOp{add: base, node: n})
+	case n.isDir():
 		return nil, pathError("create", name, errors.New("is a directory"))
 	default:
 		n.resize(0)
 	}
-	return &file{fs: m, node: n, name: name, generation: m.generation}, stop
+	return &file{fs: m, node: n, name: name, generation: m.generation}, crashErr
 }
 
 // Open implements disk.FS.
@@ -101,7 +101,7 @@ func (m *FS) Open(name string) (disk.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if n.isFolder() {
+	if n.isDir() {
 		return nil, pathError("open", name, errors.New("is a directory"))
 	}
 	return &file{fs: m, node: n, name: name, generation: m.generation}, nil
@@ -112,7 +112,7 @@ func (m *FS) Open(name string) (disk.File, error) {
 func (m *FS) MkdirAll(dir string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	stop, err := m.step()
+	crashErr, err := m.beginOp()
 	if err != nil {
 		return err
 	}
@@ -120,15 +120,15 @@ func (m *FS) MkdirAll(dir string) error {
 	for _, part := range split(dir) {
 		child := n.names[part]
 		if child == nil {
-			child = newFolder()
-			n.change(nameOp{add: part, node: child})
+			child = newDir()
+			n.change(dirOp{add: part, node: child})
 		}
-		if !child.isFolder() {
+		if !child.isDir() {
 			return pathError("mkdir", dir, errors.New("not a directory"))
 		}
 		n = child
 	}
-	return stop
+	return crashErr
 }
 
 // List implements disk.FS.
@@ -138,7 +138,7 @@ func (m *FS) List(dir string) ([]string, error) {
 	if m.crashed {
 		return nil, ErrCrashed
 	}
-	n, err := m.folder("list", dir)
+	n, err := m.findDir("list", dir)
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +154,7 @@ func (m *FS) List(dir string) ([]string, error) {
 func (m *FS) Rename(oldName, newName string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	stop, err := m.step()
+	crashErr, err := m.beginOp()
 	if err != nil {
 		return err
 	}
@@ -171,12 +171,12 @@ func (m *FS) Rename(oldName, newName string) error {
 		return err
 	}
 	if from == to {
-		to.change(nameOp{drop: oldBase, add: newBase, node: n})
-		return stop
+		to.change(dirOp{drop: oldBase, add: newBase, node: n})
+		return crashErr
 	}
-	to.change(nameOp{add: newBase, node: n})
-	from.change(nameOp{drop: oldBase})
-	return stop
+	to.change(dirOp{add: newBase, node: n})
+	from.change(dirOp{drop: oldBase})
+	return crashErr
 }
 
 // Remove implements disk.FS.
@@ -206,38 +206,38 @@ func (m *FS) RemoveAll(name string) error {
 	return m.drop("remove", name)
 }
 
-func (m *FS) drop(verb, name string) error {
-	stop, err := m.step()
+func (m *FS) drop(op, name string) error {
+	crashErr, err := m.beginOp()
 	if err != nil {
 		return err
 	}
-	folder, base, err := m.parent(verb, name)
+	parentDir, base, err := m.parent(op, name)
 	if err != nil {
 		return err
 	}
-	folder.change(nameOp{drop: base})
-	return stop
+	parentDir.change(dirOp{drop: base})
+	return crashErr
 }
 
 // SyncDir implements disk.FS.
 func (m *FS) SyncDir(dir string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	stop, err := m.step()
+	crashErr, err := m.beginOp()
 	if err != nil {
 		return err
 	}
-	n, err := m.folder("sync", dir)
+	n, err := m.findDir("sync", dir)
 	if err != nil {
 		return err
 	}
-	if stop != nil {
-		return stop // Crash decides how much of the sync took effect
+	if crashErr != nil {
+		return crashErr // Crash decides how much of the sync took effect
 	}
 	if m.syncFails() {
 		return pathError("sync", dir, ErrSync)
 	}
-	n.settle(len(n.pending))
+	n.commitPending(len(n.pending))
 	return nil
 }
 
@@ -248,7 +248,7 @@ func (m *FS) Lock(name string) (io.Closer, error) {
 	if m.crashed {
 		return nil, ErrCrashed
 	}
-	folder, base, err := m.parent("lock", name)
+	parentDir, base, err := m.parent("lock", name)
 	if err != nil {
 		return nil, err
 	}
@@ -256,8 +256,8 @@ func (m *FS) Lock(name string) (io.Closer, error) {
 	if m.locks[name] {
 		return nil, fmt.Errorf("lock %s: %w", name, disk.ErrLocked)
 	}
-	if folder.names[base] == nil {
-		folder.change(nameOp{add: base, node: newFile()})
+	if parentDir.names[base] == nil {
+		parentDir.change(dirOp{add: base, node: newFile()})
 	}
 	m.locks[name] = true
 	return &lock{fs: m, name: name, generation: m.generation}, nil
@@ -279,30 +279,30 @@ func (l *lock) Close() error {
 	return nil
 }
 
-func (m *FS) find(verb, name string) (*node, error) {
+func (m *FS) find(op, name string) (*inode, error) {
 	n := m.root
 	for _, part := range split(name) {
 		if n = n.names[part]; n == nil {
-			return nil, pathError(verb, name, fs.ErrNotExist)
+			return nil, pathError(op, name, fs.ErrNotExist)
 		}
 	}
 	return n, nil
 }
 
-func (m *FS) folder(verb, name string) (*node, error) {
-	n, err := m.find(verb, name)
+func (m *FS) findDir(op, name string) (*inode, error) {
+	n, err := m.find(op, name)
 	if err != nil {
 		return nil, err
 	}
-	if !n.isFolder() {
-		return nil, pathError(verb, name, errors.New("not a directory"))
+	if !n.isDir() {
+		return nil, pathError(op, name, errors.New("not a directory"))
 	}
 	return n, nil
 }
 
-func (m *FS) parent(verb, name string) (folder *node, base string, err error) {
-	folder, err = m.folder(verb, filepath.Dir(filepath.Clean(name)))
-	return folder, filepath.Base(name), err
+func (m *FS) parent(op, name string) (parentDir *inode, base string, err error) {
+	parentDir, err = m.findDir(op, filepath.Dir(filepath.Clean(name)))
+	return parentDir, filepath.Base(name), err
 }
 
 func split(name string) []string {
@@ -313,6 +313,6 @@ func split(name string) []string {
 	return strings.FieldsFunc(name, func(r rune) bool { return r == '/' })
 }
 
-func pathError(verb, name string, err error) error {
-	return &fs.PathError{Op: verb, Path: name, Err: err}
+func pathError(op, name string, err error) error {
+	return &fs.PathError{Op: op, Path: name, Err: err}
 }

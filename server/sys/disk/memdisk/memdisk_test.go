@@ -134,7 +134,7 @@ func TestCrashPointStopsEverything(t *testing.T) {
 	}
 }
 
-func TestFailedSyncLosesTheBytesForGood(t *testing.T) {
+func TestFailedSyncLosesBytesPermanently(t *testing.T) {
 	d := memdisk.New(3)
 	f := write(t, d, "/f", "abc")
 	must(t, d.SyncDir("/"))
@@ -180,11 +180,11 @@ func TestCapacityAndFlips(t *testing.T) {
 	}
 }
 
-func TestRotIsReadUntilWrittenOrMended(t *testing.T) {
+func TestBitRotLastsUntilOverwrittenOrCleared(t *testing.T) {
 	d := memdisk.New(3)
 	f := write(t, d, "/f", "abcd")
-	must(t, d.Rot("/f", 0))
-	must(t, d.Rot("/f", 3*8))
+	must(t, d.InjectBitRot("/f", 0))
+	must(t, d.InjectBitRot("/f", 3*8))
 	if got := read(t, f); got != "`bce" {
 		t.Fatalf("with rot: %q", got)
 	}
@@ -193,7 +193,7 @@ func TestRotIsReadUntilWrittenOrMended(t *testing.T) {
 	if got := read(t, f); got != "Abce" {
 		t.Fatalf("after a write: %q", got)
 	}
-	d.Mend()
+	d.ClearBitRot()
 	if got := read(t, f); got != "Abcd" {
 		t.Fatalf("mended: %q", got)
 	}

@@ -8,10 +8,10 @@ import (
 )
 
 // inode is a file or a directory, with its current and its durable content.
-type node struct {
+type inode struct {
 	// For a directory, these are the current entries, the durable entries, and the changes between the two.
-	names, durableNames map[string]*node
-	pending             []nameOp
+	names, durableNames map[string]*inode
+	pending             []dirOp
 
 	// For a file, these are the current bytes, the durable bytes, and the sectors that the next sync writes.
 	// Invariant: all other sectors are equal in both, unless a sync has failed.
@@ -22,25 +22,25 @@ type node struct {
 }
 
 // dirOp is a change to a directory. It removes an entry, adds one, or does both atomically.
-type nameOp struct {
+type dirOp struct {
 	drop, add string
-	node      *node
+	node      *inode
 }
 
-func newFolder() *node {
-	return &node{names: map[string]*node{}, durableNames: map[string]*node{}}
+func newDir() *inode {
+	return &inode{names: map[string]*inode{}, durableNames: map[string]*inode{}}
 }
 
-func newFile() *node { return &node{dirty: map[int64]bool{}} }
+func newFile() *inode { return &inode{dirty: map[int64]bool{}} }
 
-func (n *node) isFolder() bool { return n.names != nil }
+func (n *inode) isDir() bool { return n.names != nil }
 
-func (n *node) change(op nameOp) {
+func (n *inode) change(op dirOp) {
 	op.applyTo(n.names)
 	n.pending = append(n.pending, op)
 }
 
-func (op nameOp) applyTo(names map[string]*node) {
+func (op dirOp) applyTo(names map[string]*inode) {
 	if op.drop != "" {
 		delete(names, op.drop)
 	}
@@ -50,44 +50,44 @@ func (op nameOp) applyTo(names map[string]*node) {
 }
 
 // commitPending makes the first count pending changes durable.
-func (n *node) settle(count int) {
+func (n *inode) commitPending(count int) {
 	for _, op := range n.pending[:count] {
 		op.applyTo(n.durableNames)
 	}
 	n.pending = slices.Delete(n.pending, 0, count)
 }
 
-func (n *node) write(p []byte, offset int64) {
+func (n *inode) write(p []byte, offset int64) {
 	end := offset + int64(len(p))
 	if end > int64(len(n.data)) {
 		n.resize(end)
 	}
 	copy(n.data[offset:], p)
 	n.markDirty(offset, end)
-	n.heal(offset, end)
+	n.clearRotRange(offset, end)
 }
 
 // clearRotRange removes the bit rot of bytes that were overwritten or truncated.
-func (n *node) heal(from, to int64) {
+func (n *inode) clearRotRange(from, to int64) {
 	maps.DeleteFunc(n.rot, func(at int64, _ byte) bool { return at >= from && at < to })
 }
 
 // clearRot removes all bit rot from n and its descendants.
-func (n *node) mend() {
+func (n *inode) clearRot() {
 	n.rot = nil
-	for _, names := range []map[string]*node{n.names, n.durableNames} {
+	for _, names := range []map[string]*inode{n.names, n.durableNames} {
 		for _, child := range names {
-			child.mend()
+			child.clearRot()
 		}
 	}
 }
 
-func (n *node) resize(sizeBytes int64) {
+func (n *inode) resize(sizeBytes int64) {
 	old := int64(len(n.data))
 	if sizeBytes <= old {
 		n.data = n.data[:sizeBytes]
 		n.markDirty(sizeBytes, old)
-		n.heal(sizeBytes, old)
+		n.clearRotRange(sizeBytes, old)
 		return
 	}
 	n.data = slices.Grow(n.data, int(sizeBytes-old))[:sizeBytes]
@@ -95,13 +95,13 @@ func (n *node) resize(sizeBytes int64) {
 	n.markDirty(old, sizeBytes)
 }
 
-func (n *node) markDirty(from, to int64) {
+func (n *inode) markDirty(from, to int64) {
 	for s := from / sectorBytes; s*sectorBytes < to; s++ {
 		n.dirty[s] = true
 	}
 }
 
-func (n *node) sync() {
+func (n *inode) sync() {
 	if len(n.durable) != len(n.data) {
 		resized := make([]byte, len(n.data))
 		copy(resized, n.durable)
@@ -114,12 +114,12 @@ func (n *node) sync() {
 }
 
 // crash puts n and its descendants into a state that a power failure could leave.
-func (n *node) crash(rng *rand.Rand) {
-	if !n.isFolder() {
+func (n *inode) crash(rng *rand.Rand) {
+	if !n.isDir() {
 		n.crashFile(rng)
 		return
 	}
-	n.settle(rng.IntN(len(n.pending) + 1))
+	n.commitPending(rng.IntN(len(n.pending) + 1))
 	n.pending = nil
 	n.names = maps.Clone(n.durableNames)
 	for _, name := range slices.Sorted(maps.Keys(n.names)) {
@@ -127,7 +127,7 @@ func (n *node) crash(rng *rand.Rand) {
 	}
 }
 
-func (n *node) crashFile(rng *rand.Rand) {
+func (n *inode) crashFile(rng *rand.Rand) {
 	after := make([]byte, crashLength(rng, len(n.durable), len(n.data)))
 	copy(after, n.durable)
 	for _, s := range slices.Sorted(maps.Keys(n.dirty)) {
@@ -162,11 +162,11 @@ func sector(data []byte, s int64) []byte {
 	return data[from:min(from+sectorBytes, int64(len(data)))]
 }
 
-func (n *node) clone(seen map[*node]*node) *node {
+func (n *inode) clone(seen map[*inode]*inode) *inode {
 	if c := seen[n]; c != nil {
 		return c
 	}
-	c := &node{data: bytes.Clone(n.data), durable: bytes.Clone(n.durable), dirty: maps.Clone(n.dirty), rot: maps.Clone(n.rot)}
+	c := &inode{data: bytes.Clone(n.data), durable: bytes.Clone(n.durable), dirty: maps.Clone(n.dirty), rot: maps.Clone(n.rot)}
 	seen[n] = c
 	c.names, c.durableNames = cloneNames(n.names, seen), cloneNames(n.durableNames, seen)
 	for _, op := range n.pending {
@@ -178,18 +178,18 @@ func (n *node) clone(seen map[*node]*node) *node {
 	return c
 }
 
-func cloneNames(names map[string]*node, seen map[*node]*node) map[string]*node {
+func cloneNames(names map[string]*inode, seen map[*inode]*inode) map[string]*inode {
 	if names == nil {
 		return nil
 	}
-	c := make(map[string]*node, len(names))
+	c := make(map[string]*inode, len(names))
 	for name, n := range names {
 		c[name] = n.clone(seen)
 	}
 	return c
 }
 
-func (n *node) sizeBytes() int64 {
+func (n *inode) sizeBytes() int64 {
 	total := int64(len(n.data))
 	for _, child := range n.names {
 		total += child.sizeBytes()

@@ -25,17 +25,17 @@ type Call struct {
 // Start sends the call's request. If it returns an error, nothing was started and Done will not be called.
 func (c *Conn) Start(call *Call) error {
 	call.c, call.body = c, call.body[:0]
-	call.exchange.method, call.exchange.owner = call.Method, call
+	call.exchange.method, call.exchange.handler = call.Method, call
 	return c.begin(&call.exchange, call.Request, true)
 }
 
 func (call *Call) deliver(b []byte) {
 	x := &call.exchange
-	if len(call.body)+len(b) <= maxExchangeBytes { // an oversized response is truncated and fails to decode
+	if len(call.body)+len(b) <= maxResponseBytes { // an oversized response is truncated and fails to decode
 		call.body = append(call.body, b...)
 	}
-	if x.uncredit += len(b); x.uncredit >= call.c.opt.StreamWindow/2 {
-		call.c.credit(x.id, &x.uncredit)
+	if x.unackedBytes += len(b); x.unackedBytes >= call.c.opt.StreamWindow/2 {
+		call.c.sendWindowUpdate(x.id, &x.unackedBytes)
 	}
 }
 
@@ -43,7 +43,7 @@ func (call *Call) finish(err error) {
 	if err == nil {
 		err = call.decode()
 	}
-	if cap(call.body) > keptBufferBytes {
+	if cap(call.body) > maxReusedBufferBytes {
 		call.body = nil
 	}
 	call.Done(err)
@@ -54,10 +54,10 @@ func (call *Call) decode() error {
 	if err != nil {
 		return err
 	}
-	if n < 0 || n != len(call.body)-messagePrefix {
+	if n < 0 || n != len(call.body)-messagePrefixBytes {
 		return status.Errorf(codes.Internal, "the response's %d bytes are not exactly one message", len(call.body))
 	}
-	return decode(call.body[messagePrefix:], call.Reply)
+	return decode(call.body[messagePrefixBytes:], call.Reply)
 }
 
 func decode(b []byte, m proto.Message) error {
@@ -69,14 +69,14 @@ func decode(b []byte, m proto.Message) error {
 
 // messageLength returns the length from a gRPC message prefix, or -1 if the prefix is incomplete.
 func messageLength(b []byte) (int, error) {
-	if len(b) < messagePrefix {
+	if len(b) < messagePrefixBytes {
 		return -1, nil
 	}
 	if b[0] != 0 {
 		return 0, status.Error(codes.Internal, "compressed responses are not supported")
 	}
 	n := binary.BigEndian.Uint32(b[1:])
-	if n > maxExchangeBytes-messagePrefix {
+	if n > maxResponseBytes-messagePrefixBytes {
 		return 0, status.Errorf(codes.ResourceExhausted, "message too large: %d bytes", n)
 	}
 	return int(n), nil
@@ -94,13 +94,13 @@ func (c *Conn) Invoke(ctx context.Context, method string, request, reply proto.M
 		return err
 	case <-ctx.Done():
 		c.mu.Lock()
-		live := c.live[call.exchange.id] == &call.exchange
+		live := c.active[call.exchange.id] == &call.exchange
 		if live {
 			c.abort(&call.exchange)
 		} else {
 			c.queued = without(c.queued, &call.exchange)
 		}
-		c.unlockAndSignal()
+		c.unlockAndFlush()
 		return status.FromContextError(ctx.Err()).Err()
 	}
 }

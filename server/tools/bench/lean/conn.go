@@ -28,7 +28,7 @@ const (
 const (
 	readBufferBytes = 64 << 10
 	// maxReusedBufferBytes is the size of the largest buffer that is kept for reuse.
-	keptBufferBytes = 1 << 20
+	maxReusedBufferBytes = 1 << 20
 	// maxHeaderBytes limits the size of a header block from the server.
 	maxHeaderBytes = 1 << 20
 	maxStreamID    = 1<<31 - 1
@@ -51,25 +51,25 @@ type Conn struct {
 	wake chan struct{} // signaled when out may have data
 	stop chan struct{} // closed when err is set
 	// settingsReceived is closed when the server's first SETTINGS frame arrives.
-	greeted chan struct{}
-	end     sync.WaitGroup
+	settingsReceived chan struct{}
+	goroutines       sync.WaitGroup
 
 	mu sync.Mutex
 	// out holds the frames that the writer has not picked up yet. While flushDeferred is set, the reader will
 	// wake the writer, so no other goroutine needs to.
-	out     []byte
-	holding bool
+	out           []byte
+	flushDeferred bool
 	// err is the reason that the connection accepts no more calls. It is set only once.
 	err     error
 	headers headerCache
 	nextID  uint32
 	// active holds the open exchanges by stream ID.
-	live map[uint32]*exchange
+	active map[uint32]*exchange
 	// queued holds the exchanges that are waiting for the server's limit on concurrent streams, and blocked
 	// those that are waiting for flow control. An exchange is in each list at most once.
-	queued, parked []*exchange
-	window         int64 // the connection's send window
-	peer           peerSettings
+	queued, blocked []*exchange
+	sendWindow      int64 // the connection's send window
+	peer            peerSettings
 }
 
 // peerSettings are the server's HTTP/2 settings.
@@ -93,8 +93,8 @@ func Dial(ctx context.Context, addr string, opt Options) (*Conn, error) {
 	}
 	c := &Conn{
 		nc: nc, opt: opt,
-		wake: make(chan struct{}, 1), stop: make(chan struct{}), greeted: make(chan struct{}),
-		live: map[uint32]*exchange{}, nextID: 1, window: initialWindow,
+		wake: make(chan struct{}, 1), stop: make(chan struct{}), settingsReceived: make(chan struct{}),
+		active: map[uint32]*exchange{}, nextID: 1, sendWindow: initialWindow,
 		peer: peerSettings{window: initialWindow, maxFrame: initialMaxFrame, maxStreams: maxStreamID},
 	}
 	authority := opt.Authority
@@ -102,16 +102,16 @@ func Dial(ctx context.Context, addr string, opt Options) (*Conn, error) {
 		authority = addr
 	}
 	c.headers.init(authority, opt.TLS != nil)
-	c.greet()
+	c.writePreface()
 	r := &reader{c: c, buffered: bufio.NewReaderSize(nc, readBufferBytes)}
-	r.frames = http2.NewFramer(nil, r.buffered)
-	r.frames.SetReuseFrames()
-	r.fields = hpack.NewDecoder(initialTableSize, r.field)
-	c.end.Go(c.write)
-	c.end.Go(r.run)
-	c.signal()
+	r.framer = http2.NewFramer(nil, r.buffered)
+	r.framer.SetReuseFrames()
+	r.hpackDecoder = hpack.NewDecoder(initialTableSize, r.onHeaderField)
+	c.goroutines.Go(c.writeLoop)
+	c.goroutines.Go(r.run)
+	c.wakeWriter()
 	select {
-	case <-c.greeted: // earlier calls could exceed the server's limit on concurrent streams
+	case <-c.settingsReceived: // earlier calls could exceed the server's limit on concurrent streams
 		return c, nil
 	case <-c.stop:
 		err = c.err
@@ -140,21 +140,21 @@ func dial(ctx context.Context, addr string, config *tls.Config) (net.Conn, error
 }
 
 // writePreface appends the connection preface and the initial frames to out.
-func (c *Conn) greet() {
+func (c *Conn) writePreface() {
 	c.out = append(c.out, http2.ClientPreface...)
-	c.frame(func(fr *http2.Framer) error {
+	c.writeFrame(func(fr *http2.Framer) error {
 		return fr.WriteSettings(
 			http2.Setting{ID: http2.SettingEnablePush, Val: 0},
 			http2.Setting{ID: http2.SettingInitialWindowSize, Val: uint32(c.opt.StreamWindow)})
 	})
 	if more := c.opt.ConnWindow - initialWindow; more > 0 {
-		c.frame(func(fr *http2.Framer) error { return fr.WriteWindowUpdate(0, uint32(more)) })
+		c.writeFrame(func(fr *http2.Framer) error { return fr.WriteWindowUpdate(0, uint32(more)) })
 	}
 }
 
 // writeFrame appends a frame to out using http2.Framer, which is too slow for the hot path. The caller must
 // hold mu.
-func (c *Conn) frame(write func(*http2.Framer) error) {
+func (c *Conn) writeFrame(write func(*http2.Framer) error) {
 	b := bytes.NewBuffer(c.out)
 	if err := write(http2.NewFramer(b, nil)); err != nil {
 		panic(err) // writing to a buffer fails only if the frame is invalid
@@ -165,7 +165,7 @@ func (c *Conn) frame(write func(*http2.Framer) error) {
 // Close fails all pending calls and waits for the reader and writer goroutines to exit.
 func (c *Conn) Close() error {
 	c.fail(status.Error(codes.Canceled, "the connection was closed"))
-	c.end.Wait()
+	c.goroutines.Wait()
 	return nil
 }
 
@@ -181,14 +181,14 @@ func (c *Conn) fail(err error) {
 	}
 	close(c.stop)
 	ended := c.queued
-	for _, x := range c.live {
+	for _, x := range c.active {
 		ended = append(ended, x)
 	}
-	c.queued, c.parked, c.live = nil, nil, map[uint32]*exchange{}
+	c.queued, c.blocked, c.active = nil, nil, map[uint32]*exchange{}
 	c.mu.Unlock()
 	_ = c.nc.Close()
 	for _, x := range ended {
-		x.owner.finish(err)
+		x.handler.finish(err)
 	}
 }
 
@@ -202,7 +202,7 @@ func (c *Conn) isStopped() bool {
 }
 
 // wakeWriter wakes the writer goroutine.
-func (c *Conn) signal() {
+func (c *Conn) wakeWriter() {
 	select {
 	case c.wake <- struct{}{}:
 	default:
@@ -210,7 +210,7 @@ func (c *Conn) signal() {
 }
 
 // writeLoop is the writer goroutine.
-func (c *Conn) write() {
+func (c *Conn) writeLoop() {
 	var spare []byte
 	for {
 		select {
@@ -224,17 +224,17 @@ func (c *Conn) write() {
 		c.out = spare[:0]
 		c.mu.Unlock()
 		if _, err := c.nc.Write(b); err != nil {
-			c.fail(broken("write", err))
+			c.fail(transportError("write", err))
 			return
 		}
-		if spare = b; cap(b) > keptBufferBytes {
+		if spare = b; cap(b) > maxReusedBufferBytes {
 			spare = nil
 		}
 	}
 }
 
 // transportError returns the error for all calls on a failed connection.
-func broken(what string, err error) error {
+func transportError(what string, err error) error {
 	if s := new(net.OpError); errors.As(err, &s) {
 		err = s.Err // drop the addresses, so that equal errors have equal messages
 	}

@@ -11,17 +11,17 @@ import (
 )
 
 const (
-	frameHeader = 9
+	frameHeaderBytes = 9
 	// messagePrefixBytes is the size of the gRPC message prefix: a one-byte compression flag and a four-byte
 	// length.
-	messagePrefix = 5
+	messagePrefixBytes = 5
 	// maxResponseBytes limits the size of a response.
-	maxExchangeBytes = math.MaxInt32
+	maxResponseBytes = math.MaxInt32
 )
 
 // responseHandler is the Call or Stream that receives an exchange's response. Its methods are called on the
 // reader goroutine.
-type owner interface {
+type responseHandler interface {
 	// deliver receives bytes of the response body. The caller holds Conn.mu.
 	deliver(b []byte)
 	// finish is called once with the result. The caller holds no lock.
@@ -31,38 +31,38 @@ type owner interface {
 // exchange is one HTTP/2 stream: a request and its response. Conn.mu guards all fields except the first two,
 // which are immutable during the exchange.
 type exchange struct {
-	method string
-	owner  owner
+	method  string
+	handler responseHandler
 
-	id       uint32 // stream ID; 0 until the stream is opened
-	window   int64  // the stream's send window
-	unsent   []byte // request bytes not sent yet; if an open exchange has any, it is in Conn.blocked
-	bodyEnds bool   // no more request data follows unsent
-	sentEnd  bool
-	uncredit int // received bytes not yet returned in a WINDOW_UPDATE
-	answer   answer
+	id            uint32 // stream ID; 0 until the stream is opened
+	sendWindow    int64  // the stream's send window
+	unsent        []byte // request bytes not sent yet; if an open exchange has any, it is in Conn.blocked
+	sendClosed    bool   // no more request data follows unsent
+	sentEndStream bool
+	unackedBytes  int // received bytes not yet returned in a WINDOW_UPDATE
+	status        responseStatus
 }
 
 var errNoMoreIDs = status.Error(codes.Unavailable, "the connection has run out of stream IDs")
 
 // responseStatus holds the status fields from a response's headers and trailers.
-type answer struct {
-	http    string // :status
-	code    string // grpc-status
-	message string // grpc-message
+type responseStatus struct {
+	httpStatus string // :status
+	code       string // grpc-status
+	message    string // grpc-message
 }
 
 // begin opens the exchange and sends its first message. last indicates that no other message follows. If
 // begin returns an error, nothing was sent and finish will not be called.
-func (c *Conn) begin(x *exchange, m proto.Message, only bool) error {
+func (c *Conn) begin(x *exchange, m proto.Message, last bool) error {
 	c.mu.Lock()
 	if c.err != nil {
 		err := c.err
 		c.mu.Unlock()
 		return err
 	}
-	x.bodyEnds = only
-	if len(c.queued) > 0 || uint32(len(c.live)) >= c.peer.maxStreams {
+	x.sendClosed = last
+	if len(c.queued) > 0 || uint32(len(c.active)) >= c.peer.maxStreams {
 		body, err := appendMessage(x.unsent[:0], m)
 		if x.unsent = body; err == nil {
 			c.queued = append(c.queued, x)
@@ -78,16 +78,16 @@ func (c *Conn) begin(x *exchange, m proto.Message, only bool) error {
 	if err != nil {
 		c.abort(x)
 	}
-	c.unlockAndSignal()
+	c.unlockAndFlush()
 	return err
 }
 
 // unlockAndFlush releases mu and wakes the writer if there are frames to send.
-func (c *Conn) unlockAndSignal() {
-	wake := !c.holding && len(c.out) > 0
+func (c *Conn) unlockAndFlush() {
+	wake := !c.flushDeferred && len(c.out) > 0
 	c.mu.Unlock()
 	if wake {
-		c.signal()
+		c.wakeWriter()
 	}
 }
 
@@ -96,11 +96,11 @@ func (c *Conn) open(x *exchange) error {
 	if c.nextID > maxStreamID {
 		return errNoMoreIDs
 	}
-	x.id, x.window, x.sentEnd, x.uncredit, x.answer = c.nextID, c.peer.window, false, 0, answer{}
+	x.id, x.sendWindow, x.sentEndStream, x.unackedBytes, x.status = c.nextID, c.peer.window, false, 0, responseStatus{}
 	c.nextID += 2
-	c.live[x.id] = x
+	c.active[x.id] = x
 	block := c.headers.block(x.method)
-	c.out = appendFrame(c.out, len(block), http2.FrameHeaders, http2.FlagHeadersEndHeaders, x.id)
+	c.out = appendFrameHeader(c.out, len(block), http2.FrameHeaders, http2.FlagHeadersEndHeaders, x.id)
 	c.out = append(c.out, block...)
 	return nil
 }
@@ -114,52 +114,52 @@ func (c *Conn) sendMessage(x *exchange, m proto.Message) error {
 		x.unsent = body
 		return err
 	}
-	c.out = appendFrame(c.out, 0, http2.FrameData, 0, x.id)
+	c.out = appendFrameHeader(c.out, 0, http2.FrameData, 0, x.id)
 	out, err := appendMessage(c.out, m)
 	if err != nil {
 		c.out = out[:start]
 		return err
 	}
 	c.out = out
-	n := len(out) - start - frameHeader
-	if n <= c.peer.maxFrame && int64(n) <= min(c.window, x.window) {
+	n := len(out) - start - frameHeaderBytes
+	if n <= c.peer.maxFrame && int64(n) <= min(c.sendWindow, x.sendWindow) {
 		putLength(out[start:], n)
-		if x.bodyEnds {
+		if x.sendClosed {
 			out[start+4] = byte(http2.FlagDataEndStream)
-			x.sentEnd = true
+			x.sentEndStream = true
 		}
-		c.window -= int64(n)
-		x.window -= int64(n)
+		c.sendWindow -= int64(n)
+		x.sendWindow -= int64(n)
 		return nil
 	}
-	x.unsent = append(x.unsent[:0], out[start+frameHeader:]...)
+	x.unsent = append(x.unsent[:0], out[start+frameHeaderBytes:]...)
 	c.out = out[:start]
-	if c.pump(x) {
-		c.parked = append(c.parked, x)
+	if c.sendBuffered(x) {
+		c.blocked = append(c.blocked, x)
 	}
 	return nil
 }
 
 // sendBuffered sends as much of the unsent body as flow control allows, and reports whether any is left. The
 // caller must hold mu.
-func (c *Conn) pump(x *exchange) bool {
-	for !x.sentEnd {
-		n := int(min(int64(len(x.unsent)), int64(c.peer.maxFrame), max(0, min(c.window, x.window))))
+func (c *Conn) sendBuffered(x *exchange) bool {
+	for !x.sentEndStream {
+		n := int(min(int64(len(x.unsent)), int64(c.peer.maxFrame), max(0, min(c.sendWindow, x.sendWindow))))
 		last := n == len(x.unsent)
 		if n == 0 && !last {
 			return true
 		}
-		if last && n == 0 && !x.bodyEnds {
+		if last && n == 0 && !x.sendClosed {
 			return false
 		}
 		var flags http2.Flags
-		if last && x.bodyEnds {
-			flags, x.sentEnd = http2.FlagDataEndStream, true
+		if last && x.sendClosed {
+			flags, x.sentEndStream = http2.FlagDataEndStream, true
 		}
-		c.out = append(appendFrame(c.out, n, http2.FrameData, flags, x.id), x.unsent[:n]...)
+		c.out = append(appendFrameHeader(c.out, n, http2.FrameData, flags, x.id), x.unsent[:n]...)
 		x.unsent = x.unsent[n:]
-		c.window -= int64(n)
-		x.window -= int64(n)
+		c.sendWindow -= int64(n)
+		x.sendWindow -= int64(n)
 	}
 	return false
 }
@@ -167,22 +167,22 @@ func (c *Conn) pump(x *exchange) bool {
 // resumeWaiting continues the blocked and queued exchanges after a window has grown or a stream has closed.
 // It returns the exchanges that can never be opened. The caller must hold mu, and must release it before
 // notifying their handlers.
-func (c *Conn) pumpAll() (refused []*exchange) {
-	still := c.parked[:0]
-	for _, x := range c.parked {
-		if c.pump(x) {
+func (c *Conn) resumeWaiting() (refused []*exchange) {
+	still := c.blocked[:0]
+	for _, x := range c.blocked {
+		if c.sendBuffered(x) {
 			still = append(still, x)
 		}
 	}
-	clear(c.parked[len(still):])
-	c.parked = still
-	for len(c.queued) > 0 && uint32(len(c.live)) < c.peer.maxStreams {
+	clear(c.blocked[len(still):])
+	c.blocked = still
+	for len(c.queued) > 0 && uint32(len(c.active)) < c.peer.maxStreams {
 		x := c.queued[0]
 		c.queued = c.queued[1:]
 		if c.open(x) != nil {
 			refused = append(refused, x)
-		} else if c.pump(x) {
-			c.parked = append(c.parked, x)
+		} else if c.sendBuffered(x) {
+			c.blocked = append(c.blocked, x)
 		}
 	}
 	return refused
@@ -190,15 +190,15 @@ func (c *Conn) pumpAll() (refused []*exchange) {
 
 // abort cancels the exchange with RST_STREAM. The caller must hold mu.
 func (c *Conn) abort(x *exchange) {
-	c.forget(x)
-	c.frame(func(fr *http2.Framer) error { return fr.WriteRSTStream(x.id, http2.ErrCodeCancel) })
+	c.remove(x)
+	c.writeFrame(func(fr *http2.Framer) error { return fr.WriteRSTStream(x.id, http2.ErrCodeCancel) })
 }
 
 // remove removes the exchange from all lists. The caller must hold mu.
-func (c *Conn) forget(x *exchange) {
-	delete(c.live, x.id)
+func (c *Conn) remove(x *exchange) {
+	delete(c.active, x.id)
 	if len(x.unsent) > 0 {
-		c.parked = without(c.parked, x)
+		c.blocked = without(c.blocked, x)
 		c.queued = without(c.queued, x)
 		x.unsent = x.unsent[:0]
 	}
@@ -214,7 +214,7 @@ func without(list []*exchange, x *exchange) []*exchange {
 }
 
 // appendFrameHeader appends the header of a frame with a payload of n bytes.
-func appendFrame(b []byte, n int, t http2.FrameType, flags http2.Flags, id uint32) []byte {
+func appendFrameHeader(b []byte, n int, t http2.FrameType, flags http2.Flags, id uint32) []byte {
 	b = append(b, byte(n>>16), byte(n>>8), byte(n), byte(t), byte(flags))
 	return binary.BigEndian.AppendUint32(b, id)
 }
@@ -229,6 +229,6 @@ func appendMessage(b []byte, m proto.Message) ([]byte, error) {
 	if err != nil {
 		return b[:start], status.Errorf(codes.Internal, "encode the request: %v", err)
 	}
-	binary.BigEndian.PutUint32(out[start+1:], uint32(len(out)-start-messagePrefix))
+	binary.BigEndian.PutUint32(out[start+1:], uint32(len(out)-start-messagePrefixBytes))
 	return out, nil
 }

@@ -28,15 +28,15 @@ func (h *headerCache) init(authority string, secure bool) {
 		{Name: "te", Value: "trailers"}, {Name: "content-type", Value: "application/grpc"},
 		{Name: "user-agent", Value: "metastore-bench"},
 	}
-	h.forget()
+	h.reset()
 }
 
-func (h *headerCache) forget() { h.seen, h.blocks = map[string]bool{}, map[string][]byte{} }
+func (h *headerCache) reset() { h.seen, h.blocks = map[string]bool{}, map[string][]byte{} }
 
 // resize applies the server's limit on the size of the dynamic table.
 func (h *headerCache) resize(limit uint32) {
 	h.encoder.SetMaxDynamicTableSizeLimit(limit)
-	h.forget()
+	h.reset()
 }
 
 // block returns the header block for a request to method. The result is valid until the next call.

@@ -112,8 +112,8 @@ func TestCallsInParallelThroughSmallWindows(t *testing.T) {
 		})
 	}
 	callers.Wait()
-	if len(c.live)+len(c.parked)+len(c.queued) != 0 {
-		t.Errorf("left over: %d live, %d parked, %d queued", len(c.live), len(c.parked), len(c.queued))
+	if len(c.active)+len(c.blocked)+len(c.queued) != 0 {
+		t.Errorf("left over: %d live, %d parked, %d queued", len(c.active), len(c.blocked), len(c.queued))
 	}
 }
 
@@ -170,7 +170,7 @@ func TestErrorStatuses(t *testing.T) {
 	}
 }
 
-func TestInvokeEndsWithItsContext(t *testing.T) {
+func TestInvokeHonorsContext(t *testing.T) {
 	_, e, addr := serve(t)
 	c, ctx := connect(t, addr, Options{})
 	short, cancel := context.WithCancel(ctx)
@@ -224,7 +224,7 @@ func TestStreamsThroughSmallWindows(t *testing.T) {
 	}
 }
 
-func TestGoAwayLetsCallsEnd(t *testing.T) {
+func TestGoAwayLetsActiveCallsFinish(t *testing.T) {
 	s, e, addr := serve(t)
 	c, ctx := connect(t, addr, Options{})
 	short, cancel := context.WithCancel(ctx)
@@ -254,7 +254,7 @@ func TestGoAwayLetsCallsEnd(t *testing.T) {
 	<-stopped
 }
 
-func TestAStoppedServerEndsCalls(t *testing.T) {
+func TestServerStopFailsCalls(t *testing.T) {
 	s, e, addr := serve(t)
 	c, ctx := connect(t, addr, Options{})
 	go func() { <-e.entered; s.Stop() }()

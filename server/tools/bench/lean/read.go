@@ -15,44 +15,44 @@ import (
 
 // reader holds the state that belongs to the reader goroutine.
 type reader struct {
-	c        *Conn
-	buffered *bufio.Reader
-	frames   *http2.Framer
-	fields   *hpack.Decoder
+	c            *Conn
+	buffered     *bufio.Reader
+	framer       *http2.Framer
+	hpackDecoder *hpack.Decoder
 	// status collects the fields of the header block that is being decoded.
-	answer      answer
-	headerBytes int
-	blockEnds   bool // the current header block has END_STREAM set
-	uncredit    int  // received bytes not yet returned in a connection-level WINDOW_UPDATE
-	settled     bool // the first SETTINGS frame has arrived
+	status       responseStatus
+	headerBytes  int
+	endStream    bool // the current header block has END_STREAM set
+	unackedBytes int  // received bytes not yet returned in a connection-level WINDOW_UPDATE
+	gotSettings  bool // the first SETTINGS frame has arrived
 	// finished holds the exchanges that the current frame has completed. Their handlers are notified after mu
 	// is released.
-	ended []ended
+	finished []finishedExchange
 }
 
 // finishedExchange is a completed exchange with its result.
-type ended struct {
+type finishedExchange struct {
 	x   *exchange
 	err error
 }
 
 func (r *reader) run() {
 	for {
-		r.release()
-		f, err := r.frames.ReadFrame()
+		r.flushIfIdle()
+		f, err := r.framer.ReadFrame()
 		if err != nil {
-			r.c.fail(broken("read", err))
+			r.c.fail(transportError("read", err))
 			return
 		}
 		r.c.mu.Lock()
-		r.c.holding = true
+		r.c.flushDeferred = true
 		err = r.handle(f)
 		r.c.mu.Unlock()
-		for _, e := range r.ended {
-			e.x.owner.finish(e.err)
+		for _, e := range r.finished {
+			e.x.handler.finish(e.err)
 		}
-		clear(r.ended)
-		r.ended = r.ended[:0]
+		clear(r.finished)
+		r.finished = r.finished[:0]
 		if err != nil {
 			r.c.fail(status.Errorf(codes.Internal, "HTTP/2 protocol error: %v", err))
 			return
@@ -61,19 +61,19 @@ func (r *reader) run() {
 }
 
 // flushIfIdle wakes the writer unless a complete frame is buffered, because the next read may block.
-func (r *reader) release() {
-	if n := r.buffered.Buffered(); n >= frameHeader {
+func (r *reader) flushIfIdle() {
+	if n := r.buffered.Buffered(); n >= frameHeaderBytes {
 		b, _ := r.buffered.Peek(3)
-		if n >= frameHeader+(int(b[0])<<16|int(b[1])<<8|int(b[2])) {
+		if n >= frameHeaderBytes+(int(b[0])<<16|int(b[1])<<8|int(b[2])) {
 			return
 		}
 	}
 	r.c.mu.Lock()
-	r.c.holding = false
+	r.c.flushDeferred = false
 	empty := len(r.c.out) == 0
 	r.c.mu.Unlock()
 	if !empty {
-		r.c.signal()
+		r.c.wakeWriter()
 	}
 }
 
@@ -82,27 +82,27 @@ func (r *reader) handle(f http2.Frame) error {
 	c := r.c
 	switch f := f.(type) {
 	case *http2.DataFrame:
-		return r.data(f)
+		return r.handleData(f)
 	case *http2.HeadersFrame:
-		r.answer, r.headerBytes, r.blockEnds = answer{}, 0, f.StreamEnded()
-		return r.block(f.StreamID, f.HeaderBlockFragment(), f.HeadersEnded())
+		r.status, r.headerBytes, r.endStream = responseStatus{}, 0, f.StreamEnded()
+		return r.handleHeaderFragment(f.StreamID, f.HeaderBlockFragment(), f.HeadersEnded())
 	case *http2.ContinuationFrame:
-		return r.block(f.StreamID, f.HeaderBlockFragment(), f.HeadersEnded())
+		return r.handleHeaderFragment(f.StreamID, f.HeaderBlockFragment(), f.HeadersEnded())
 	case *http2.SettingsFrame:
-		return r.settings(f)
+		return r.handleSettings(f)
 	case *http2.WindowUpdateFrame:
-		return r.windowUpdate(f)
+		return r.handleWindowUpdate(f)
 	case *http2.PingFrame:
 		if !f.IsAck() {
-			c.frame(func(fr *http2.Framer) error { return fr.WritePing(true, f.Data) })
+			c.writeFrame(func(fr *http2.Framer) error { return fr.WritePing(true, f.Data) })
 		}
 	case *http2.RSTStreamFrame:
-		if x := c.live[f.StreamID]; x != nil {
-			c.forget(x)
-			r.end(x, status.Errorf(codes.Unavailable, "the server reset the stream: %s", f.ErrCode))
+		if x := c.active[f.StreamID]; x != nil {
+			c.remove(x)
+			r.finish(x, status.Errorf(codes.Unavailable, "the server reset the stream: %s", f.ErrCode))
 		}
 	case *http2.GoAwayFrame:
-		r.goAway(f)
+		r.handleGoAway(f)
 	case *http2.PushPromiseFrame:
 		return fmt.Errorf("received PUSH_PROMISE although push is disabled")
 	}
@@ -110,102 +110,102 @@ func (r *reader) handle(f http2.Frame) error {
 }
 
 // finish records an exchange's result, and lets a queued exchange use the freed stream.
-func (r *reader) end(x *exchange, err error) {
-	r.ended = append(r.ended, ended{x, err})
-	r.pump()
+func (r *reader) finish(x *exchange, err error) {
+	r.finished = append(r.finished, finishedExchange{x, err})
+	r.resumeWaiting()
 }
 
-func (r *reader) pump() {
-	if len(r.c.queued) == 0 && len(r.c.parked) == 0 {
+func (r *reader) resumeWaiting() {
+	if len(r.c.queued) == 0 && len(r.c.blocked) == 0 {
 		return
 	}
-	for _, x := range r.c.pumpAll() {
-		r.ended = append(r.ended, ended{x, errNoMoreIDs})
+	for _, x := range r.c.resumeWaiting() {
+		r.finished = append(r.finished, finishedExchange{x, errNoMoreIDs})
 	}
 }
 
-func (r *reader) data(f *http2.DataFrame) error {
+func (r *reader) handleData(f *http2.DataFrame) error {
 	c, n := r.c, int(f.Length)
-	if r.uncredit += n; r.uncredit >= c.opt.ConnWindow/2 {
-		c.credit(0, &r.uncredit)
+	if r.unackedBytes += n; r.unackedBytes >= c.opt.ConnWindow/2 {
+		c.sendWindowUpdate(0, &r.unackedBytes)
 	}
-	x := c.live[f.StreamID]
+	x := c.active[f.StreamID]
 	if x == nil {
 		return nil
 	}
-	x.owner.deliver(f.Data())
-	x.uncredit += n - len(f.Data()) // padding
+	x.handler.deliver(f.Data())
+	x.unackedBytes += n - len(f.Data()) // padding
 	if f.StreamEnded() {
-		r.over(x)
+		r.handleEndStream(x)
 	}
 	return nil
 }
 
 // sendWindowUpdate grants the server *n more bytes and resets *n to 0. The caller must hold mu.
-func (c *Conn) credit(id uint32, n *int) {
-	c.out = appendFrame(c.out, 4, http2.FrameWindowUpdate, 0, id)
+func (c *Conn) sendWindowUpdate(id uint32, n *int) {
+	c.out = appendFrameHeader(c.out, 4, http2.FrameWindowUpdate, 0, id)
 	c.out = binary.BigEndian.AppendUint32(c.out, uint32(*n))
 	*n = 0
 }
 
-func (r *reader) block(id uint32, fragment []byte, last bool) error {
+func (r *reader) handleHeaderFragment(id uint32, fragment []byte, last bool) error {
 	if r.headerBytes += len(fragment); r.headerBytes > maxHeaderBytes {
 		return fmt.Errorf("header block exceeds %d bytes", maxHeaderBytes)
 	}
-	if _, err := r.fields.Write(fragment); err != nil {
+	if _, err := r.hpackDecoder.Write(fragment); err != nil {
 		return err
 	}
 	if !last {
 		return nil
 	}
-	if err := r.fields.Close(); err != nil {
+	if err := r.hpackDecoder.Close(); err != nil {
 		return err
 	}
-	x := r.c.live[id]
+	x := r.c.active[id]
 	if x == nil {
 		return nil
 	}
-	if r.answer.http != "" {
-		x.answer.http = r.answer.http
+	if r.status.httpStatus != "" {
+		x.status.httpStatus = r.status.httpStatus
 	}
-	if r.answer.code != "" {
-		x.answer.code, x.answer.message = r.answer.code, r.answer.message
+	if r.status.code != "" {
+		x.status.code, x.status.message = r.status.code, r.status.message
 	}
-	if r.blockEnds {
-		r.over(x)
+	if r.endStream {
+		r.handleEndStream(x)
 	}
 	return nil
 }
 
 // onHeaderField is the HPACK decoder's callback for each header field.
-func (r *reader) field(f hpack.HeaderField) {
+func (r *reader) onHeaderField(f hpack.HeaderField) {
 	switch f.Name {
 	case ":status":
-		r.answer.http = f.Value
+		r.status.httpStatus = f.Value
 	case "grpc-status":
-		r.answer.code = f.Value
+		r.status.code = f.Value
 	case "grpc-message":
-		r.answer.message = f.Value
+		r.status.message = f.Value
 	}
 }
 
 // handleEndStream finishes an exchange whose response is complete.
-func (r *reader) over(x *exchange) {
-	if x.sentEnd {
-		r.c.forget(x)
+func (r *reader) handleEndStream(x *exchange) {
+	if x.sentEndStream {
+		r.c.remove(x)
 	} else {
 		r.c.abort(x)
 	}
-	r.end(x, x.answer.err())
+	r.finish(x, x.status.err())
 }
 
 // err converts the status fields to a gRPC status error, or nil on success.
-func (a *answer) err() error {
+func (a *responseStatus) err() error {
 	switch {
 	case a.code == "0":
 		return nil
-	case a.code == "" && a.http != "200":
-		return status.Errorf(codes.Unavailable, "HTTP status %q", a.http)
+	case a.code == "" && a.httpStatus != "200":
+		return status.Errorf(codes.Unavailable, "HTTP status %q", a.httpStatus)
 	case a.code == "":
 		return status.Error(codes.Internal, "the response has no grpc-status")
 	}
@@ -220,7 +220,7 @@ func (a *answer) err() error {
 	return status.Error(codes.Code(code), message)
 }
 
-func (r *reader) settings(f *http2.SettingsFrame) error {
+func (r *reader) handleSettings(f *http2.SettingsFrame) error {
 	if f.IsAck() {
 		return nil
 	}
@@ -231,8 +231,8 @@ func (r *reader) settings(f *http2.SettingsFrame) error {
 		}
 		switch s.ID {
 		case http2.SettingInitialWindowSize:
-			for _, x := range c.live {
-				x.window += int64(s.Val) - c.peer.window
+			for _, x := range c.active {
+				x.sendWindow += int64(s.Val) - c.peer.window
 			}
 			c.peer.window = int64(s.Val)
 		case http2.SettingMaxFrameSize:
@@ -244,47 +244,47 @@ func (r *reader) settings(f *http2.SettingsFrame) error {
 		}
 		return nil
 	})
-	c.frame(func(fr *http2.Framer) error { return fr.WriteSettingsAck() })
-	r.pump()
-	if !r.settled {
-		r.settled = true
-		close(c.greeted)
+	c.writeFrame(func(fr *http2.Framer) error { return fr.WriteSettingsAck() })
+	r.resumeWaiting()
+	if !r.gotSettings {
+		r.gotSettings = true
+		close(c.settingsReceived)
 	}
 	return err
 }
 
-func (r *reader) windowUpdate(f *http2.WindowUpdateFrame) error {
+func (r *reader) handleWindowUpdate(f *http2.WindowUpdateFrame) error {
 	c := r.c
-	window := &c.window
+	window := &c.sendWindow
 	if f.StreamID != 0 {
-		x := c.live[f.StreamID]
+		x := c.active[f.StreamID]
 		if x == nil {
 			return nil
 		}
-		window = &x.window
+		window = &x.sendWindow
 	}
 	if *window += int64(f.Increment); *window > maxWindow {
 		return fmt.Errorf("flow control window overflow: %d bytes", *window)
 	}
-	r.pump()
+	r.resumeWaiting()
 	return nil
 }
 
 // handleGoAway fails the exchanges that the server will not process.
-func (r *reader) goAway(f *http2.GoAwayFrame) {
+func (r *reader) handleGoAway(f *http2.GoAwayFrame) {
 	c := r.c
 	gone := status.Errorf(codes.Unavailable, "the server sent GOAWAY: %s %s", f.ErrCode, f.DebugData())
 	if c.err == nil {
 		c.err = gone
 	}
 	for _, x := range c.queued {
-		r.ended = append(r.ended, ended{x, gone})
+		r.finished = append(r.finished, finishedExchange{x, gone})
 	}
 	c.queued = nil
-	for id, x := range c.live {
+	for id, x := range c.active {
 		if id > f.LastStreamID {
-			c.forget(x)
-			r.ended = append(r.ended, ended{x, gone})
+			c.remove(x)
+			r.finished = append(r.finished, finishedExchange{x, gone})
 		}
 	}
 }

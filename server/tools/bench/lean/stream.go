@@ -16,12 +16,12 @@ import (
 type Stream struct {
 	c        *Conn
 	exchange exchange
-	begun    bool // the first message was sent; accessed only by Send
+	opened   bool // the first message was sent; accessed only by Send
 
-	more chan struct{} // signaled when the fields below change
+	changed chan struct{} // signaled when the fields below change
 	// Guarded by Conn.mu:
 	in       []byte
-	from     int // number of bytes of in that Receive has consumed
+	consumed int // number of bytes of in that Receive has consumed
 	credited int // number of bytes of in that have been counted toward a WINDOW_UPDATE
 	ended    bool
 	err      error // io.EOF if the stream finished successfully
@@ -29,19 +29,19 @@ type Stream struct {
 
 // NewStream creates a stream, which the first Send opens.
 func (c *Conn) NewStream(method string) *Stream {
-	s := &Stream{c: c, more: make(chan struct{}, 1)}
-	s.exchange.method, s.exchange.owner = method, s
+	s := &Stream{c: c, changed: make(chan struct{}, 1)}
+	s.exchange.method, s.exchange.handler = method, s
 	return s
 }
 
 // Send sends a message, or buffers it until flow control allows. It does not block.
 func (s *Stream) Send(m proto.Message) error {
-	if !s.begun {
-		s.begun = true
+	if !s.opened {
+		s.opened = true
 		return s.c.begin(&s.exchange, m, false)
 	}
 	s.c.mu.Lock()
-	defer s.c.unlockAndSignal()
+	defer s.c.unlockAndFlush()
 	if s.ended {
 		return s.err
 	}
@@ -51,10 +51,10 @@ func (s *Stream) Send(m proto.Message) error {
 // CloseSend tells the server that no more messages follow.
 func (s *Stream) CloseSend() {
 	s.c.mu.Lock()
-	defer s.c.unlockAndSignal()
+	defer s.c.unlockAndFlush()
 	x := &s.exchange
-	if x.bodyEnds = true; s.c.live[x.id] == x && len(x.unsent) == 0 {
-		s.c.pump(x)
+	if x.sendClosed = true; s.c.active[x.id] == x && len(x.unsent) == 0 {
+		s.c.sendBuffered(x)
 	}
 }
 
@@ -62,12 +62,12 @@ func (s *Stream) CloseSend() {
 func (s *Stream) Close() {
 	s.c.mu.Lock()
 	x := &s.exchange
-	if s.c.live[x.id] == x {
+	if s.c.active[x.id] == x {
 		s.c.abort(x)
 	} else {
 		s.c.queued = without(s.c.queued, x)
 	}
-	s.c.unlockAndSignal()
+	s.c.unlockAndFlush()
 	s.finish(status.Error(codes.Canceled, "the stream was closed"))
 }
 
@@ -75,12 +75,12 @@ func (s *Stream) Close() {
 // stream finished successfully.
 func (s *Stream) Receive(ctx context.Context, m proto.Message) error {
 	for {
-		ok, err := s.take(m)
+		ok, err := s.tryReceive(m)
 		if ok || err != nil {
 			return err
 		}
 		select {
-		case <-s.more:
+		case <-s.changed:
 		case <-ctx.Done():
 			return status.FromContextError(ctx.Err()).Err()
 		}
@@ -88,24 +88,24 @@ func (s *Stream) Receive(ctx context.Context, m proto.Message) error {
 }
 
 // tryReceive decodes the next message if it has arrived completely.
-func (s *Stream) take(m proto.Message) (bool, error) {
+func (s *Stream) tryReceive(m proto.Message) (bool, error) {
 	s.c.mu.Lock()
-	defer s.c.unlockAndSignal()
-	rest := s.in[s.from:]
+	defer s.c.unlockAndFlush()
+	rest := s.in[s.consumed:]
 	n, err := messageLength(rest)
 	if err != nil {
 		return false, err
 	}
-	if n >= 0 && len(rest) >= messagePrefix+n {
-		s.from += messagePrefix + n
-		s.grant(s.from)
-		err = decode(rest[messagePrefix:messagePrefix+n], m)
-		if s.from == len(s.in) {
-			s.in, s.from, s.credited = s.in[:0], 0, 0
+	if n >= 0 && len(rest) >= messagePrefixBytes+n {
+		s.consumed += messagePrefixBytes + n
+		s.releaseWindow(s.consumed)
+		err = decode(rest[messagePrefixBytes:messagePrefixBytes+n], m)
+		if s.consumed == len(s.in) {
+			s.in, s.consumed, s.credited = s.in[:0], 0, 0
 		}
 		return true, err
 	}
-	s.grant(len(s.in)) // otherwise a message larger than the window could never arrive completely
+	s.releaseWindow(len(s.in)) // otherwise a message larger than the window could never arrive completely
 	switch {
 	case !s.ended:
 		return false, nil
@@ -117,14 +117,14 @@ func (s *Stream) take(m proto.Message) (bool, error) {
 }
 
 // releaseWindow returns flow control credit for the first n bytes of in. The caller must hold mu.
-func (s *Stream) grant(n int) {
+func (s *Stream) releaseWindow(n int) {
 	x := &s.exchange
 	if n > s.credited {
-		x.uncredit += n - s.credited
+		x.unackedBytes += n - s.credited
 		s.credited = n
 	}
-	if x.uncredit >= s.c.opt.StreamWindow/2 && s.c.live[x.id] == x {
-		s.c.credit(x.id, &x.uncredit)
+	if x.unackedBytes >= s.c.opt.StreamWindow/2 && s.c.active[x.id] == x {
+		s.c.sendWindowUpdate(x.id, &x.unackedBytes)
 	}
 }
 
@@ -132,13 +132,13 @@ func (s *Stream) deliver(b []byte) {
 	if len(s.in)+len(b) > math.MaxInt32 {
 		return // exceeds any window that was granted
 	}
-	if s.from > len(s.in)/2 { // compact only when at least half is consumed, to amortize the copy
-		s.in = append(s.in[:0], s.in[s.from:]...)
-		s.credited -= s.from
-		s.from = 0
+	if s.consumed > len(s.in)/2 { // compact only when at least half is consumed, to amortize the copy
+		s.in = append(s.in[:0], s.in[s.consumed:]...)
+		s.credited -= s.consumed
+		s.consumed = 0
 	}
 	s.in = append(s.in, b...)
-	s.tell()
+	s.notify()
 }
 
 func (s *Stream) finish(err error) {
@@ -150,12 +150,12 @@ func (s *Stream) finish(err error) {
 		s.ended, s.err = true, err
 	}
 	s.c.mu.Unlock()
-	s.tell()
+	s.notify()
 }
 
-func (s *Stream) tell() {
+func (s *Stream) notify() {
 	select {
-	case s.more <- struct{}{}:
+	case s.changed <- struct{}{}:
 	default:
 	}
 }

@@ -38,7 +38,7 @@ func TestTLS(t *testing.T) {
 
 // serveRawResponse starts a server that writes raw frames. It sends its settings, waits for a request, and
 // calls respond to write the response.
-func oneAnswer(t *testing.T, answer func(fr *http2.Framer, stream uint32) error) string {
+func serveRawResponse(t *testing.T, respond func(fr *http2.Framer, stream uint32) error) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -65,7 +65,7 @@ func oneAnswer(t *testing.T, answer func(fr *http2.Framer, stream uint32) error)
 					return err
 				}
 				if h, ok := f.(*http2.HeadersFrame); ok {
-					err := answer(fr, h.StreamID)
+					err := respond(fr, h.StreamID)
 					_, _ = io.Copy(io.Discard, nc) // wait for the client to disconnect; closing first could discard the response
 					return err
 				}
@@ -97,7 +97,7 @@ func awaitPing(fr *http2.Framer) error {
 // A server may send frames that grpc-go never does: padding, CONTINUATION frames, and messages split at any
 // offset.
 func TestFramesOfAnotherServer(t *testing.T) {
-	addr := oneAnswer(t, func(fr *http2.Framer, stream uint32) error {
+	addr := serveRawResponse(t, func(fr *http2.Framer, stream uint32) error {
 		body, err := proto.Marshal(&pb.PutResponse{Header: &pb.ResponseHeader{Revision: 5}})
 		if err != nil {
 			return err
@@ -138,7 +138,7 @@ func TestFramesOfAnotherServer(t *testing.T) {
 }
 
 // Malformed responses fail the call and do not crash the process.
-func TestBrokenAnswers(t *testing.T) {
+func TestMalformedResponses(t *testing.T) {
 	trailers := func(fr *http2.Framer, stream uint32, fields ...hpack.HeaderField) error {
 		var block bytes.Buffer
 		e := hpack.NewEncoder(&block)
@@ -167,7 +167,7 @@ func TestBrokenAnswers(t *testing.T) {
 		"window": {func(fr *http2.Framer, s uint32) error { return fr.WriteWindowUpdate(0, 1<<31-1) }, codes.Internal},
 	} {
 		t.Run(name, func(t *testing.T) {
-			conn, ctx := connect(t, oneAnswer(t, c.answer), Options{})
+			conn, ctx := connect(t, serveRawResponse(t, c.answer), Options{})
 			err := conn.Invoke(ctx, pb.KV_Put_FullMethodName, &pb.PutRequest{}, &pb.PutResponse{})
 			if status.Code(err) != c.want {
 				t.Errorf("got %v, want %v", err, c.want)
