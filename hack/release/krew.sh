@@ -11,9 +11,9 @@ metadata:
 spec:
   version: v$VERSION
   homepage: https://metastore.io
-  shortDescription: Look after MetaStore clusters
+  shortDescription: Inspect and operate MetaStore clusters
   description: |
-    Tells how a MetaStoreCluster is and what to do next. It also backs up,
+    Shows the status of a MetaStoreCluster and what to do next. It also backs up,
     restores, recovers a lost quorum, prints logs, runs the commands of
     etcdctl, and writes support bundles.
   platforms:

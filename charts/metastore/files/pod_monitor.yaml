@@ -1,5 +1,5 @@
-# The members of all clusters. One with TLS at its client port has its metrics at
-# the port health, without TLS; the others have them at the client port.
+# Scrapes the members of all clusters. Members with client TLS serve metrics over
+# plain HTTP on the health port; the others serve them on the client port.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:

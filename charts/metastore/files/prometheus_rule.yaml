@@ -1,6 +1,6 @@
-# Alerts for the members of all clusters and for the operator. Each one has its
-# section in docs/monitoring.md. Thresholds are those of etcd's own alerts where
-# the meaning is etcd's.
+# Alerts for the members of all clusters and for the operator. Each alert has a
+# runbook section in docs/monitoring.md. Alerts that have an equivalent in etcd
+# use etcd's thresholds.
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
@@ -20,10 +20,11 @@ spec:
       labels:
         severity: critical
       annotations:
-        summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has no leader: writes fail."
-        description: "Check that more than half of the members run, and that they reach each other at port 2380."
+        summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has no leader, so writes are failing."
+        description: "Check that a majority of the members are running, and that they can reach each other on port 2380."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorenoleader
-    # A Pending pod is no target, so only the operator can count it. A cluster that wakes may wait for new nodes.
+    # A Pending pod is not a scrape target, so only the operator can count it. A cluster that is
+    # resuming from hibernation may be waiting for new nodes.
     - alert: MetaStoreQuorumLost
       expr: |-
         sum by (namespace, cluster) (up{job="metastore"}) < (count by (namespace, cluster) (up{job="metastore"}) + 1) / 2
@@ -34,8 +35,8 @@ spec:
       labels:
         severity: critical
       annotations:
-        summary: "Too few members of {{ $labels.namespace }}/{{ $labels.cluster }} answer for a quorum."
-        description: "Bring their pods or nodes back. No acknowledged write is lost meanwhile."
+        summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has lost quorum because too few members are reachable."
+        description: "Bring the pods or nodes of the unreachable members back. No acknowledged write is lost in the meantime."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorequorumlost
     - alert: MetaStoreMemberDown
       expr: |-
@@ -44,8 +45,8 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} does not answer."
-        description: "Look at its pod and at the server's exit code. If its data are lost, the operator replaces it while the others have a quorum."
+        summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is down."
+        description: "Check its pod and the server's exit code. If its data is lost, the operator replaces the member, provided that the others have quorum."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorememberdown
     - alert: MetaStoreLeaderChanges
       expr: |-
@@ -55,7 +56,7 @@ spec:
         severity: warning
       annotations:
         summary: "The leader of {{ $labels.namespace }}/{{ $labels.cluster }} changed {{ $value | humanize }} times in 15 minutes."
-        description: "Look for slow disks, a slow network or too little CPU: each of them delays heartbeats."
+        description: "Check for slow disks, network latency or CPU starvation, all of which delay heartbeats."
         runbook_url: https://metastore.io/docs/monitoring.md#metastoreleaderchanges
     - alert: MetaStoreProposalsFail
       expr: |-
@@ -64,8 +65,8 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: "Writes of {{ $labels.namespace }}/{{ $labels.cluster }} fail: {{ $value | humanize }} a second."
-        description: "Check whether the leader changes, and whether its disk or CPU is overloaded."
+        summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has {{ $value | humanize }} failed write proposals per second."
+        description: "Check for leader changes, and whether the leader's disk or CPU is overloaded."
         runbook_url: https://metastore.io/docs/monitoring.md#metastoreproposalsfail
     - alert: MetaStoreSlowDisk
       expr: |-
@@ -74,8 +75,8 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} needs {{ $value | humanizeDuration }} to write its log to disk (99th percentile)."
-        description: "Give the volume a faster storage class, or take other load off the disk."
+        summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has a 99th percentile WAL fsync latency of {{ $value | humanizeDuration }}."
+        description: "Use a faster StorageClass, or move other workloads off the disk."
         runbook_url: https://metastore.io/docs/monitoring.md#metastoreslowdisk
     - alert: MetaStoreSlowEngine
       expr: |-
@@ -84,8 +85,8 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} needs {{ $value | humanizeDuration }} to write a batch into its engine (99th percentile)."
-        description: "With engine RocksDB, look at the disk; with engine Memory, at the CPU."
+        summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has a 99th percentile storage engine commit latency of {{ $value | humanizeDuration }}."
+        description: "With the RocksDB engine, check the disk. With the Memory engine, check the CPU."
         runbook_url: https://metastore.io/docs/monitoring.md#metastoreslowengine
     - alert: MetaStoreSlowNetwork
       expr: |-
@@ -94,8 +95,8 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} needs {{ $value | humanizeDuration }} for a round trip to another member (99th percentile)."
-        description: "Look for an overloaded node or link. If the members are meant to be far apart, raise spec.server.heartbeatIntervalMillis and spec.server.electionTimeoutMillis."
+        summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has a 99th percentile peer round-trip time of {{ $value | humanizeDuration }}."
+        description: "Check for an overloaded node or network link. If the members are geographically distributed, raise spec.server.heartbeatIntervalMillis and spec.server.electionTimeoutMillis."
         runbook_url: https://metastore.io/docs/monitoring.md#metastoreslownetwork
     - alert: MetaStoreSlowRequests
       expr: |-
@@ -105,7 +106,7 @@ spec:
         severity: warning
       annotations:
         summary: "Requests of type {{ $labels.type }} on {{ $labels.namespace }}/{{ $labels.cluster }} take {{ $value | humanizeDuration }} (99th percentile)."
-        description: "Look for clients that read large ranges without a limit, then at disk and CPU."
+        description: "Check for clients that read large ranges without a limit, then check disk and CPU load."
         runbook_url: https://metastore.io/docs/monitoring.md#metastoreslowrequests
     - alert: MetaStoreQuotaNear
       expr: |-
@@ -115,7 +116,7 @@ spec:
         severity: warning
       annotations:
         summary: "{{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its quota."
-        description: "Puts are refused when the quota is reached. Compact the history (spec.server.autoCompaction), delete keys, or raise spec.server.quotaBackendBytes."
+        description: "Puts are rejected once the quota is reached. Compact the history (spec.server.autoCompaction), delete keys, or raise spec.server.quotaBackendBytes."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorequotanear
     - alert: MetaStoreKeyspaceFull
       expr: |-
@@ -124,8 +125,8 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: "The keyspace {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its quota."
-        description: "Puts are refused when the quota is reached. Raise the quota with metastore keyspace set, or have old values compacted. On Kubernetes, raise spec.quota of the MetaStoreKeyspace."
+        summary: "Keyspace {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its quota."
+        description: "Puts are rejected once the quota is reached. Raise the quota with metastore keyspace set, or compact its history. On Kubernetes, raise spec.quota of the MetaStoreKeyspace."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorekeyspacefull
     - alert: MetaStoreKeyspaceRefused
       expr: |-
@@ -134,8 +135,8 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: "The keyspace {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.cluster }} was refused {{ $value | humanize }} requests in ten minutes."
-        description: "Its clients ask for more than its limits allow. Look for a client that repeats itself, or raise the limits with metastore keyspace set. On Kubernetes, raise them in the MetaStoreKeyspace."
+        summary: "Keyspace {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.cluster }} had {{ $value | humanize }} requests rejected in 10 minutes."
+        description: "Its clients exceed its limits. Check for a client in a retry loop, or raise the limits with metastore keyspace set. On Kubernetes, raise them in the MetaStoreKeyspace."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorekeyspacerefused
     - alert: MetaStoreFilesNear
       expr: |-
@@ -144,8 +145,8 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has {{ $value | humanizePercentage }} of the files open that it may have."
-        description: "Look for a client that opens a connection for each request."
+        summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its file descriptor limit."
+        description: "Check for a client that opens a new connection for each request."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorefilesnear
   - name: metastore-operator
     rules:
@@ -158,7 +159,7 @@ spec:
         severity: warning
       annotations:
         summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has not been Ready for {{ $value | humanizeDuration }}."
-        description: "The message of its condition Ready says why."
+        description: "See the message of its Ready condition for the cause."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorenotready
     - alert: MetaStoreStalled
       expr: |-
@@ -167,8 +168,8 @@ spec:
       labels:
         severity: critical
       annotations:
-        summary: "{{ $labels.namespace }}/{{ $labels.cluster }} waits for a person."
-        description: "The message of its condition Stalled says what to do."
+        summary: "{{ $labels.namespace }}/{{ $labels.cluster }} is stalled and needs manual intervention."
+        description: "See the message of its Stalled condition for what to do."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorestalled
     - alert: MetaStoreStorageUnhealthy
       expr: |-
@@ -177,8 +178,8 @@ spec:
       labels:
         severity: critical
       annotations:
-        summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has an alarm or a full volume."
-        description: "Look at its condition StorageHealthy. If the alarm NOSPACE stays, delete keys or raise spec.server.quotaBackendBytes."
+        summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has an active alarm or a full volume."
+        description: "Check its StorageHealthy condition. If the NOSPACE alarm persists, delete keys or raise spec.server.quotaBackendBytes."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorestorageunhealthy
     - alert: MetaStoreOperationLong
       expr: |-
@@ -187,8 +188,8 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has been at one step of {{ $labels.operation }} for {{ $value | humanizeDuration }}."
-        description: "status.operation says which step. A new member with much data to copy may need that long; a pod that no node has room for waits for ever."
+        summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has been at the same step of operation {{ $labels.operation }} for {{ $value | humanizeDuration }}."
+        description: "See status.operation for the step. A new member may need this long to replicate a large dataset, but an unschedulable pod waits indefinitely."
         runbook_url: https://metastore.io/docs/monitoring.md#metastoreoperationlong
     - alert: MetaStoreRepairs
       expr: |-
@@ -197,8 +198,8 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: "{{ $value | humanize }} members of {{ $labels.namespace }}/{{ $labels.cluster }} were given up within an hour."
-        description: "Look for what destroys their data. To stop the operator from giving up more, set spec.repair.mode to Manual."
+        summary: "{{ $value | humanize }} members of {{ $labels.namespace }}/{{ $labels.cluster }} were replaced within an hour."
+        description: "Find out why members are losing their data. To stop automatic replacement, set spec.repair.mode to Manual."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorerepairs
     - alert: MetaStoreCertificateEnds
       expr: |-
@@ -208,7 +209,7 @@ spec:
         severity: warning
       annotations:
         summary: "A certificate of {{ $labels.namespace }}/{{ $labels.cluster }} expires in {{ $value | humanizeDuration }}."
-        description: "Renew it if it is from your own Secret. Otherwise the condition TLSReady says why it was not renewed."
+        description: "If you provide the certificate in your own Secret, renew it. Otherwise see the TLSReady condition for why it was not renewed."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorecertificateends
     - alert: MetaStoreKeyspaceNotReady
       expr: |-
@@ -217,8 +218,8 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: "{{ $value }} MetaStoreKeyspaces of {{ $labels.namespace }} have not been Ready for a quarter of an hour."
-        description: "kubectl -n {{ $labels.namespace }} get metastorekeyspaces says why."
+        summary: "{{ $value }} MetaStoreKeyspaces in namespace {{ $labels.namespace }} have not been Ready for 15 minutes."
+        description: "For the cause, run kubectl -n {{ $labels.namespace }} get metastorekeyspaces"
         runbook_url: https://metastore.io/docs/monitoring.md#metastorekeyspacenotready
     - alert: MetaStoreBackupOld
       expr: |-
@@ -228,8 +229,8 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has no backup as recent as its schedule promises."
-        description: "See why the last ones failed: kubectl -n {{ $labels.namespace }} get metastorebackups"
+        summary: "A scheduled backup of {{ $labels.namespace }}/{{ $labels.cluster }} is overdue."
+        description: "Check why the latest backups failed: kubectl -n {{ $labels.namespace }} get metastorebackups"
         runbook_url: https://metastore.io/docs/monitoring.md#metastorebackupold
     - alert: MetaStoreBackupFailed
       expr: |-
@@ -245,7 +246,7 @@ spec:
         severity: warning
       annotations:
         summary: "A backup of {{ $labels.namespace }}/{{ $labels.cluster }} has failed."
-        description: "The condition Failed of the MetaStoreBackup says why."
+        description: "See the Failed condition of the MetaStoreBackup for the cause."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorebackupfailed
     - alert: MetaStoreChangesBehind
       expr: |-
@@ -254,8 +255,8 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: "The changes of schedule {{ $labels.namespace }}/{{ $labels.schedule }} have been behind for five minutes."
-        description: "The condition ChangesCurrent of the MetaStoreBackupSchedule says why."
+        summary: "The change archive of schedule {{ $labels.namespace }}/{{ $labels.schedule }} has been lagging for 5 minutes."
+        description: "See the ChangesCurrent condition of the MetaStoreBackupSchedule for the cause."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorechangesbehind
     - alert: MetaStoreChangesGap
       expr: |-
@@ -263,8 +264,8 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: "The changes of schedule {{ $labels.namespace }}/{{ $labels.schedule }} have a gap."
-        description: "The moments in the gap cannot be restored. Check that the backup after it is complete."
+        summary: "The change archive of schedule {{ $labels.namespace }}/{{ $labels.schedule }} has a gap."
+        description: "Point-in-time recovery is not possible within the gap. Check that the first backup after the gap is complete."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorechangesgap
     - alert: MetaStoreOperatorErrors
       expr: |-
@@ -273,8 +274,8 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: "The operator's controller {{ $labels.controller }} fails {{ $value | humanize }} times a second."
-        description: "The operator's log says why. If a call is forbidden, the installed roles are of another version than the operator."
+        summary: "The operator's {{ $labels.controller }} controller has {{ $value | humanize }} reconcile errors per second."
+        description: "See the operator's log for the cause. Forbidden errors mean that the installed RBAC roles do not match the operator's version."
         runbook_url: https://metastore.io/docs/monitoring.md#metastoreoperatorerrors
     - alert: MetaStoreOperatorAbsent
       expr: |-
@@ -283,6 +284,6 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: "No operator is seen: clusters go on serving, but nothing is repaired, updated or scaled."
-        description: "Look at the operator's pods and at their log."
+        summary: "The operator is down or not being scraped. Without it, clusters keep serving but are not repaired, updated or scaled."
+        description: "Check the operator's pods and their logs."
         runbook_url: https://metastore.io/docs/monitoring.md#metastoreoperatorabsent

@@ -56,9 +56,8 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          MetaStoreBackupSchedule makes MetaStoreBackups at set times, and deletes those
-          that its retention does not keep. It can also store every change. When it is deleted, its
-          backups and its archive of changes stay.
+          MetaStoreBackupSchedule creates MetaStoreBackups on a cron schedule and prunes them by its retention
+          policy. It can also archive every change. Deleting it keeps its backups and change archive.
         properties:
           apiVersion:
             description: |-
@@ -78,158 +77,153 @@ spec:
           metadata:
             type: object
           spec:
-            description: MetaStoreBackupScheduleSpec says when backups are made, and
-              which are kept.
+            description: MetaStoreBackupScheduleSpec specifies when backups are taken
+              and which are kept.
             properties:
               changes:
                 description: |-
-                  Changes stores every change in an archive, so that a MetaStoreRestore can go back to any
-                  moment. One pod does that all the time, with the destination, compression, encryption and
-                  resources of the template. The archive has full copies of its own, and needs none of the
-                  backups. It stays when this field is removed.
+                  Changes enables point-in-time recovery. An archiver pod continuously archives every change, using the
+                  template's destination, compression, encryption and resources. The archive has its own base snapshots
+                  and does not depend on the backups. Removing this field keeps the archive.
                 properties:
                   everySeconds:
                     description: |-
-                      EverySeconds is how often new changes are stored; 10 when left out. If the cluster is lost,
-                      so are the changes since then.
+                      EverySeconds is the interval at which changes are archived. If the cluster is lost, so are the changes
+                      not yet archived. Defaults to 10.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''changes.everySeconds is %s; allowed is
-                        1 to 20''.format([self])'
+                    - messageExpression: '''changes.everySeconds is %s; must be between
+                        1 and 20''.format([self])'
                       rule: self >= 1 && self <= 20
                   keepDays:
-                    description: KeepDays is how many days a restore can go back;
-                      2 when left out.
+                    description: KeepDays is the length of the recovery window in
+                      days. Defaults to 2.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''changes.keepDays is %s; allowed is 1 to
-                        365''.format([self])'
+                    - messageExpression: '''changes.keepDays is %s; must be between
+                        1 and 365''.format([self])'
                       rule: self >= 1 && self <= 365
                 type: object
               concurrencyPolicy:
                 description: |-
-                  ConcurrencyPolicy says what happens when a backup is due while another one of this
-                  schedule still runs. Forbid, the default, waits for the other one to end. Replace
-                  deletes it.
+                  ConcurrencyPolicy determines what happens when a backup is due while the previous one is still running.
+                  Forbid (default) waits for it to finish. Replace deletes it.
                 enum:
                 - Forbid
                 - Replace
                 type: string
               retention:
                 description: |-
-                  Retention says which complete backups are kept; left out, all of them. It needs
-                  template.spec.deletionPolicy Delete. Of the failed backups, the last three are
-                  kept.
+                  Retention determines which complete backups are kept. If unset, all are. It requires
+                  template.spec.deletionPolicy Delete. The last three failed backups are kept.
                 properties:
                   daily:
-                    description: |-
-                      Daily is the number of days of which the newest backup is kept. Days without a backup do
-                      not count.
+                    description: Daily is the number of days for which the latest
+                      backup is kept. Days without a backup are not counted.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''retention.daily is %s; allowed is 0 to
-                        1000''.format([self])'
+                    - messageExpression: '''retention.daily is %s; must be between
+                        0 and 1000''.format([self])'
                       rule: self >= 0 && self <= 1000
                   keepLast:
-                    description: KeepLast is how many of the newest backups are kept.
+                    description: KeepLast is the number of most recent backups to
+                      keep.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''retention.keepLast is %s; allowed is 1
-                        to 1000''.format([self])'
+                    - messageExpression: '''retention.keepLast is %s; must be between
+                        1 and 1000''.format([self])'
                       rule: self >= 1 && self <= 1000
                   minKeep:
-                    description: |-
-                      MinKeep is how many of the newest backups are kept whatever the other rules say; 1
-                      when left out.
+                    description: MinKeep is the number of most recent backups to keep
+                      regardless of the other rules. Defaults to 1.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''retention.minKeep is %s; allowed is 1
-                        to 1000''.format([self])'
+                    - messageExpression: '''retention.minKeep is %s; must be between
+                        1 and 1000''.format([self])'
                       rule: self >= 1 && self <= 1000
                   monthly:
-                    description: Monthly is the same for months.
+                    description: Monthly is like daily, for months.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''retention.monthly is %s; allowed is 0
-                        to 1000''.format([self])'
+                    - messageExpression: '''retention.monthly is %s; must be between
+                        0 and 1000''.format([self])'
                       rule: self >= 0 && self <= 1000
                   weekly:
-                    description: Weekly is the same for weeks, which begin on Monday.
+                    description: Weekly is like daily, for weeks starting on Monday.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''retention.weekly is %s; allowed is 0 to
-                        1000''.format([self])'
+                    - messageExpression: '''retention.weekly is %s; must be between
+                        0 and 1000''.format([self])'
                       rule: self >= 0 && self <= 1000
                 type: object
                 x-kubernetes-validations:
-                - message: retention is empty; allowed is at least one of keepLast,
-                    daily, weekly and monthly
+                - message: retention is empty; set at least one of keepLast, daily,
+                    weekly and monthly
                   rule: has(self.keepLast) || has(self.daily) || has(self.weekly)
                     || has(self.monthly)
               schedule:
                 description: |-
-                  Schedule is a cron line: minute, hour, day of the month, month, day of the week,
-                  such as 30 2 * * * for half past two each night. @hourly, @daily, @weekly,
-                  @monthly and @yearly are allowed, too.
+                  Schedule is a cron expression (minute, hour, day of month, month, day of week), such as 30 2 * * * for
+                  02:30 every day, or one of @hourly, @daily, @weekly, @monthly and @yearly.
                 maxLength: 256
                 type: string
                 x-kubernetes-validations:
-                - messageExpression: '''schedule is %s; allowed are five fields such
-                    as 30 2 * * *, or @hourly, @daily, @weekly, @monthly and @yearly''.format([self])'
+                - messageExpression: '''schedule is %s; must be five fields such as
+                    30 2 * * *, or one of @hourly, @daily, @weekly, @monthly and @yearly''.format([self])'
                   rule: self.matches('^(@(yearly|annually|monthly|weekly|daily|midnight|hourly)|[0-9A-Za-z*/,?-]+(
                     +[0-9A-Za-z*/,?-]+){4})$')
               startingDeadlineSeconds:
                 description: |-
-                  StartingDeadlineSeconds is how late a backup may begin; left out, there is no limit. If
-                  several backups were missed, only the last one is made.
+                  StartingDeadlineSeconds is how late a backup may start. If unset, there is no limit. Of several missed
+                  backups, only the last is taken.
                 format: int64
                 type: integer
                 x-kubernetes-validations:
-                - messageExpression: '''startingDeadlineSeconds is %s; allowed is
-                    10 or more''.format([self])'
+                - messageExpression: '''startingDeadlineSeconds is %s; must be at
+                    least 10''.format([self])'
                   rule: self >= 10
               suspend:
                 description: |-
-                  Suspend stops the scheduled backups. When they go on, the last backup that was missed is
-                  made, within startingDeadlineSeconds. No changes are stored meanwhile, either.
+                  Suspend pauses scheduled backups and change archiving. On resume, the last missed backup is taken,
+                  subject to startingDeadlineSeconds.
                 type: boolean
               template:
-                description: Template is what the MetaStoreBackups are made from.
+                description: Template is the template for the MetaStoreBackups.
                 properties:
                   spec:
-                    description: MetaStoreBackupSpec says what is backed up, and how.
+                    description: MetaStoreBackupSpec specifies what to back up, and
+                      how.
                     properties:
                       activeDeadlineSeconds:
                         description: |-
-                          ActiveDeadlineSeconds is how long the backup may take, counted from its creation;
-                          3600 when left out. After that it fails.
+                          ActiveDeadlineSeconds is the time from creation after which an unfinished backup fails. Defaults to
+                          3600.
                         format: int64
                         type: integer
                         x-kubernetes-validations:
-                        - messageExpression: '''activeDeadlineSeconds is %s; allowed
-                            is 10 to 604800''.format([self])'
+                        - messageExpression: '''activeDeadlineSeconds is %s; must
+                            be between 10 and 604800''.format([self])'
                           rule: self >= 10 && self <= 604800
                       backoffLimit:
-                        description: |-
-                          BackoffLimit is how often the backup is tried again after a failure that may pass;
-                          3 when left out.
+                        description: BackoffLimit is the number of retries after transient
+                          failures. Defaults to 3.
                         format: int32
                         type: integer
                         x-kubernetes-validations:
-                        - messageExpression: '''backoffLimit is %s; allowed is 0 to
-                            20''.format([self])'
+                        - messageExpression: '''backoffLimit is %s; must be between
+                            0 and 20''.format([self])'
                           rule: self >= 0 && self <= 20
                       clusterRef:
                         description: |-
-                          ClusterRef is the cluster to back up with all its keyspaces, in the same namespace. The
-                          backup is taken from a follower if possible.
+                          ClusterRef is the cluster to back up, with all its keyspaces, in the same namespace. The snapshot is
+                          taken from a follower if possible.
                         properties:
                           name:
                             description: Name of the MetaStoreCluster.
@@ -240,56 +234,52 @@ spec:
                         - name
                         type: object
                       compression:
-                        description: Compression of the stored backup; Zstd when left
-                          out.
+                        description: Compression of the artifact. Defaults to Zstd.
                         enum:
                         - Zstd
                         - None
                         type: string
                       deletionPolicy:
                         description: |-
-                          DeletionPolicy says what happens to the stored backup when the MetaStoreBackup is
-                          deleted. Retain, the default, keeps it, and a restore finds it by its destination and
-                          name. Delete deletes it, too. But it stays if it is the last complete backup of the
-                          cluster or keyspace and ttlSecondsAfterFinished is not over, or if the destination cannot
-                          be reached for 15 minutes. An event then says what was left where.
+                          DeletionPolicy determines what happens to the artifact when the MetaStoreBackup is deleted. Retain
+                          (default) keeps it; a restore can reference it by destination and name. Delete deletes it, unless it is
+                          the last complete backup of the cluster or keyspace and ttlSecondsAfterFinished has not expired, or the
+                          destination is unreachable for 15 minutes. An event reports any artifact left behind.
                         enum:
                         - Retain
                         - Delete
                         type: string
                       destination:
                         description: |-
-                          BackupDestination is where backups are stored: in a volume or in a bucket of an
-                          S3-compatible store. Each backup gets its own folder there,
-                          NAMESPACE/CLUSTER/BACKUP/ID, so that several clusters can use one destination. For the
-                          backup of a keyspace alone, the name of the MetaStoreKeyspace takes the place of CLUSTER.
+                          BackupDestination is where backups are stored: a PVC or an S3-compatible bucket. Each backup has its own
+                          directory, NAMESPACE/CLUSTER/BACKUP/ID, so clusters can share a destination. For a keyspace backup, the
+                          name of the MetaStoreKeyspace replaces CLUSTER.
                         properties:
                           objectStore:
-                            description: ObjectStore stores backups in a bucket of
-                              an S3-compatible store.
+                            description: ObjectStore stores backups in an S3-compatible
+                              bucket.
                             properties:
                               addressingStyle:
                                 description: |-
-                                  AddressingStyle is where requests name the bucket: Path in the URL's path, Virtual in the
-                                  host name. Auto, the default, chooses by the endpoint.
+                                  AddressingStyle selects path-style (Path) or virtual-hosted-style (Virtual) requests. Auto (default)
+                                  chooses based on the endpoint.
                                 enum:
                                 - Auto
                                 - Path
                                 - Virtual
                                 type: string
                               bucket:
-                                description: Bucket is the name of the bucket. It
-                                  has to exist.
+                                description: Bucket is the name of an existing bucket.
                                 maxLength: 63
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''bucket is %s; allowed are
-                                    3 to 63 lower-case letters, digits, dots and dashes''.format([self])'
+                                - messageExpression: '''bucket is %s; must be 3 to
+                                    63 lower-case letters, digits, dots and dashes''.format([self])'
                                   rule: self.matches('^[a-z0-9][a-z0-9.-]+[a-z0-9]$')
                               caSecretRef:
                                 description: |-
-                                  CASecretRef is a Secret whose ca.crt has the authority that signed the store's
-                                  certificate; left out, the public authorities are trusted.
+                                  CASecretRef references a Secret whose ca.crt verifies the object store's certificate. Defaults to the
+                                  public CAs.
                                 properties:
                                   name:
                                     description: Name of the Secret.
@@ -301,9 +291,8 @@ spec:
                                 type: object
                               credentialsSecretRef:
                                 description: |-
-                                  CredentialsSecretRef is a Secret with the keys access-key-id and secret-access-key.
-                                  Temporary credentials have a session-token, too. Left out, the role of the service
-                                  account is used.
+                                  CredentialsSecretRef references a Secret with the keys access-key-id, secret-access-key and, for
+                                  temporary credentials, session-token. If unset, the service account's role is used.
                                 properties:
                                   name:
                                     description: Name of the Secret.
@@ -314,63 +303,61 @@ spec:
                                 - name
                                 type: object
                               endpoint:
-                                description: Endpoint is the URL of the store.
+                                description: Endpoint is the URL of the object store.
                                 maxLength: 512
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''endpoint is %s; allowed is
-                                    a URL such as https://s3.example.org or http://minio.storage.svc:9000''.format([self])'
+                                - messageExpression: '''endpoint is %s; must be a
+                                    URL such as https://s3.example.org or http://minio.storage.svc:9000''.format([self])'
                                   rule: self.matches('^https?://[A-Za-z0-9.-]+(:[0-9]+)?/?$')
                               kmsKeyID:
                                 description: KMSKeyID is the ID, alias or ARN of the
-                                  key for aws:kms. Left out, the store chooses the
-                                  key.
+                                  key for aws:kms. If unset, the object store chooses.
                                 maxLength: 2048
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''kmsKeyID is %s; allowed is
-                                    the ID, alias or ARN of a key, such as alias/backups''.format([self])'
+                                - messageExpression: '''kmsKeyID is %s; must be the
+                                    ID, alias or ARN of a key, such as alias/backups''.format([self])'
                                   rule: self.matches('^[A-Za-z0-9:/_.@+=-]+$')
                               prefix:
-                                description: |-
-                                  Prefix is the folder in the bucket that backups go into; the top of the bucket
-                                  when left out.
+                                description: Prefix is the key prefix for backups
+                                  within the bucket. Defaults to none.
                                 maxLength: 256
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''prefix is %s; allowed is a
-                                    relative path of letters, digits, dots, dashes
-                                    and underscores, such as backups/store''.format([self])'
+                                - messageExpression: '''prefix is %s; must be a relative
+                                    path of letters, digits, dots, dashes and underscores,
+                                    such as backups/store''.format([self])'
                                   rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
                                     && !self.matches('(^|/)[.][.]?(/|$)')
                               proxy:
                                 description: |-
-                                  Proxy is the proxy through which Jobs and the archiver reach the store and STS. Connections
-                                  to members never use it.
+                                  Proxy is the proxy through which Jobs and the archiver reach the object store and STS. It is never used
+                                  for members.
                                 properties:
                                   noProxy:
                                     description: |-
-                                      NoProxy is a comma-separated list of hosts, domains and CIDRs that are reached directly.
-                                      Names that end in .svc always are.
+                                      NoProxy is a comma-separated list of hosts, domains and CIDRs that bypass the proxy. Names ending in
+                                      .svc always do.
                                     maxLength: 4096
                                     type: string
                                     x-kubernetes-validations:
-                                    - messageExpression: '''proxy.noProxy is %s; allowed
-                                        is a list such as .example.org,10.0.0.0/8''.format([self])'
+                                    - messageExpression: '''proxy.noProxy is %s; must
+                                        be a list such as .example.org,10.0.0.0/8''.format([self])'
                                       rule: self.matches('^[][A-Za-z0-9.:/*_, -]*$')
                                   url:
                                     description: URL of the proxy, such as http://proxy.example.org:3128.
                                     maxLength: 512
                                     type: string
                                     x-kubernetes-validations:
-                                    - message: proxy.url is not valid; allowed is
-                                        a URL such as http://proxy.example.org:3128,
-                                        and one with credentials belongs in urlSecretRef
+                                    - message: proxy.url is not valid; must be a URL
+                                        such as http://proxy.example.org:3128; use
+                                        urlSecretRef for a URL with credentials
                                       rule: self.matches('^(https?|socks5h?)://([A-Za-z0-9.-]+|[[][0-9A-Fa-f:.]+[]])(:[0-9]+)?/?$')
                                   urlSecretRef:
                                     description: |-
-                                      URLSecretRef is a Secret whose key proxy-url has the URL, for a proxy that requires
-                                      credentials: http://USER:PASSWORD@HOST:PORT.
+                                      URLSecretRef references a Secret with the URL under the key proxy-url, for a proxy with credentials:
+                                      http://USER:PASSWORD@HOST:PORT.
                                     properties:
                                       name:
                                         description: Name of the Secret.
@@ -382,33 +369,32 @@ spec:
                                     type: object
                                 type: object
                                 x-kubernetes-validations:
-                                - messageExpression: '''proxy has %s; allowed is exactly
+                                - messageExpression: '''proxy has %s; must have exactly
                                     one of url and urlSecretRef''.format([has(self.url)
                                     ? ''url and urlSecretRef'' : ''neither''])'
                                   rule: has(self.url) != has(self.urlSecretRef)
                               region:
-                                description: Region of the bucket; left out, the store
-                                  is asked for it.
+                                description: Region of the bucket. Detected automatically
+                                  if unset.
                                 maxLength: 63
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''region is %s; allowed are
-                                    letters, digits and dashes, such as eu-central-1''.format([self])'
+                                - messageExpression: '''region is %s; must consist
+                                    of letters, digits and dashes, such as eu-central-1''.format([self])'
                                   rule: self.matches('^[A-Za-z0-9-]*$')
                               serverSideEncryption:
                                 description: |-
-                                  ServerSideEncryption asks the store to encrypt uploaded objects: AES256 is SSE-S3, and
-                                  aws:kms is SSE-KMS. Left out, the bucket's default applies.
+                                  ServerSideEncryption makes the object store encrypt uploads: AES256 for SSE-S3, or aws:kms for SSE-KMS.
+                                  Defaults to the bucket's setting.
                                 enum:
                                 - AES256
                                 - aws:kms
                                 type: string
                               serviceAccountName:
                                 description: |-
-                                  ServiceAccountName is the service account of the pods that use the bucket. On
-                                  Amazon's EKS, it can have a role with access to the bucket. Left out, it is the
-                                  service account of the cluster's podTemplate, or the namespace's default one for the
-                                  backup of a keyspace alone.
+                                  ServiceAccountName is the service account of the pods that access the bucket. On Amazon EKS, it can
+                                  have an IAM role for the bucket. Defaults to the one in the cluster's podTemplate, or for a keyspace
+                                  backup to the namespace's default.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -418,16 +404,16 @@ spec:
                             type: object
                             x-kubernetes-validations:
                             - message: an object store has neither credentialsSecretRef
-                                nor serviceAccountName; one of them is needed
+                                nor serviceAccountName; one of them is required
                               rule: has(self.credentialsSecretRef) || has(self.serviceAccountName)
                             - fieldPath: .kmsKeyID
-                              message: kmsKeyID is set; it is allowed with serverSideEncryption
-                                aws:kms only
+                              message: kmsKeyID is set; it requires serverSideEncryption
+                                aws:kms
                               rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption)
                                 && self.serverSideEncryption == ''aws:kms'''
                           pvc:
-                            description: PVC stores backups in a volume of the backup's
-                              own namespace.
+                            description: PVC stores backups on a volume in the backup's
+                              namespace.
                             properties:
                               claimName:
                                 description: ClaimName is the name of the PersistentVolumeClaim.
@@ -435,7 +421,7 @@ spec:
                                 minLength: 1
                                 type: string
                               create:
-                                description: Create makes the claim if it does not
+                                description: Create creates the PVC if it does not
                                   exist. The operator never deletes it.
                                 properties:
                                   size:
@@ -446,13 +432,13 @@ spec:
                                     pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                                     x-kubernetes-int-or-string: true
                                     x-kubernetes-validations:
-                                    - messageExpression: '''create.size is %s; allowed
-                                        is 1Mi or more''.format([self])'
+                                    - messageExpression: '''create.size is %s; must
+                                        be at least 1Mi''.format([self])'
                                       rule: quantity(string(self)).compareTo(quantity('1Mi'))
                                         >= 0
                                   storageClassName:
-                                    description: StorageClassName of the volume; left
-                                      out, Kubernetes' default class.
+                                    description: StorageClassName of the volume. Defaults
+                                      to the default StorageClass.
                                     maxLength: 253
                                     minLength: 1
                                     type: string
@@ -460,15 +446,14 @@ spec:
                                 - size
                                 type: object
                               subPath:
-                                description: |-
-                                  SubPath is the folder in the volume that backups go into; the top of the volume
-                                  when left out.
+                                description: SubPath is the directory for backups
+                                  within the volume. Defaults to the root.
                                 maxLength: 256
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''subPath is %s; allowed is
-                                    a relative path of letters, digits, dots, dashes
-                                    and underscores, such as backups/store''.format([self])'
+                                - messageExpression: '''subPath is %s; must be a relative
+                                    path of letters, digits, dots, dashes and underscores,
+                                    such as backups/store''.format([self])'
                                   rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
                                     && !self.matches('(^|/)[.][.]?(/|$)')
                             required:
@@ -476,19 +461,17 @@ spec:
                             type: object
                         type: object
                         x-kubernetes-validations:
-                        - messageExpression: '''a destination has %s; allowed is exactly
+                        - messageExpression: '''a destination has %s; must have exactly
                             one of pvc and objectStore''.format([has(self.pvc) ? ''pvc
                             and objectStore'' : ''neither''])'
                           rule: has(self.pvc) != has(self.objectStore)
                       encryption:
-                        description: Encryption of the stored backup; none when left
-                          out.
+                        description: Encryption of the artifact. Defaults to none.
                         properties:
                           secretRef:
                             description: |-
-                              SecretRef is a Secret with age keys. Making a backup needs the key recipients,
-                              with one age recipient a line. Reading it needs the key identity: for restores,
-                              and for backups with verify RestoreTest.
+                              SecretRef references a Secret with age keys. Backups need the key recipients, with one age recipient
+                              per line. Restores, and backups with verify RestoreTest, need the key identity.
                             properties:
                               name:
                                 description: Name of the Secret.
@@ -503,8 +486,8 @@ spec:
                         type: object
                       keyspaceRef:
                         description: |-
-                          KeyspaceRef is the keyspace to back up alone, in the same namespace. Its cluster may be in
-                          another namespace.
+                          KeyspaceRef is a single keyspace to back up, in the same namespace. Its cluster may be in another
+                          namespace.
                         properties:
                           name:
                             description: Name of the MetaStoreKeyspace.
@@ -515,9 +498,8 @@ spec:
                         - name
                         type: object
                       resources:
-                        description: |-
-                          Resources are the requests and limits of the container that makes the backup; none
-                          when left out.
+                        description: Resources are the requests and limits of the
+                          backup container. Defaults to none.
                         properties:
                           limits:
                             additionalProperties:
@@ -526,8 +508,8 @@ spec:
                               - type: string
                               pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                               x-kubernetes-int-or-string: true
-                            description: Limits are the most that the container may
-                              use.
+                            description: Limits are the maximum resources that the
+                              container may use.
                             maxProperties: 16
                             type: object
                           requests:
@@ -537,47 +519,47 @@ spec:
                               - type: string
                               pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                               x-kubernetes-int-or-string: true
-                            description: Requests are what Kubernetes reserves for
-                              the container.
+                            description: Requests are the resources reserved for the
+                              container.
                             maxProperties: 16
                             type: object
                         type: object
                         x-kubernetes-validations:
                         - fieldPath: .requests
-                          messageExpression: '''resources.requests.memory is %s; allowed
-                            is at most resources.limits.memory, which is %s''.format([self.requests[''memory''],
+                          messageExpression: '''resources.requests.memory is %s; must
+                            be at most resources.limits.memory, which is %s''.format([self.requests[''memory''],
                             self.limits[''memory'']])'
                           rule: '!has(self.limits) || !has(self.requests) || !(''memory''
                             in self.limits) || !(''memory'' in self.requests) || quantity(string(self.requests[''memory''])).compareTo(quantity(string(self.limits[''memory''])))
                             <= 0'
                         - fieldPath: .requests
-                          messageExpression: '''resources.requests.cpu is %s; allowed
-                            is at most resources.limits.cpu, which is %s''.format([self.requests[''cpu''],
+                          messageExpression: '''resources.requests.cpu is %s; must
+                            be at most resources.limits.cpu, which is %s''.format([self.requests[''cpu''],
                             self.limits[''cpu'']])'
                           rule: '!has(self.limits) || !has(self.requests) || !(''cpu''
                             in self.limits) || !(''cpu'' in self.requests) || quantity(string(self.requests[''cpu''])).compareTo(quantity(string(self.limits[''cpu''])))
                             <= 0'
                         - fieldPath: .limits
-                          messageExpression: '''resources.limits.memory is %s; allowed
-                            is 128Mi or more''.format([self.limits[''memory'']])'
+                          messageExpression: '''resources.limits.memory is %s; must
+                            be at least 128Mi''.format([self.limits[''memory'']])'
                           rule: '!has(self.limits) || !(''memory'' in self.limits)
                             || quantity(string(self.limits[''memory''])).compareTo(quantity(''128Mi''))
                             >= 0'
                       ttlSecondsAfterFinished:
                         description: |-
-                          TTLSecondsAfterFinished is how long the MetaStoreBackup is kept after its end; left out,
-                          it stays. DeletionPolicy decides about the stored backup.
+                          TTLSecondsAfterFinished is how long a finished MetaStoreBackup is kept. If unset, it is kept forever.
+                          The artifact follows deletionPolicy.
                         format: int32
                         type: integer
                         x-kubernetes-validations:
-                        - messageExpression: '''ttlSecondsAfterFinished is %s; allowed
-                            is 0 or more''.format([self])'
+                        - messageExpression: '''ttlSecondsAfterFinished is %s; must
+                            be at least 0''.format([self])'
                           rule: self >= 0
                       verify:
                         description: |-
-                          Verify says how the backup is checked before it counts as complete. Checksum, the
-                          default, reads what was stored once more and compares checksums. RestoreTest also
-                          starts a temporary server from it and compares hashes.
+                          Verify is how the backup is verified before it is marked complete. Checksum (default) reads the
+                          artifact back and compares checksums. RestoreTest also starts a temporary server from it and compares
+                          hashes.
                         enum:
                         - Checksum
                         - RestoreTest
@@ -586,7 +568,7 @@ spec:
                     - destination
                     type: object
                     x-kubernetes-validations:
-                    - messageExpression: '''a backup has %s; allowed is exactly one
+                    - messageExpression: '''a backup has %s; must have exactly one
                         of clusterRef and keyspaceRef''.format([has(self.clusterRef)
                         ? ''clusterRef and keyspaceRef'' : ''neither''])'
                       rule: has(self.clusterRef) != has(self.keyspaceRef)
@@ -595,14 +577,13 @@ spec:
                 type: object
               timeZone:
                 description: |-
-                  TimeZone of the schedule and of the retention's days, as the IANA database names
-                  it, such as Europe/Berlin; UTC when left out. If the clocks skip a scheduled time,
-                  there is no backup for it; if they repeat it, there are two.
+                  TimeZone is the IANA time zone for the schedule and for retention, such as Europe/Berlin. If a clock
+                  change skips a scheduled time, no backup is taken; if it repeats one, two are. Defaults to UTC.
                 maxLength: 64
                 type: string
                 x-kubernetes-validations:
-                - messageExpression: '''timeZone is %s; allowed is a name such as
-                    UTC or Europe/Berlin''.format([self])'
+                - messageExpression: '''timeZone is %s; must be a name such as UTC
+                    or Europe/Berlin''.format([self])'
                   rule: self.matches('^[A-Za-z][A-Za-z0-9_+-]*(/[A-Za-z0-9_+-]+)*$')
                     && self != 'Local'
             required:
@@ -612,28 +593,28 @@ spec:
             x-kubernetes-validations:
             - fieldPath: .retention
               messageExpression: '''retention is set but template.spec.deletionPolicy
-                is %s; allowed with retention is Delete: else the artifacts would
-                stay for ever''.format([has(self.template.spec.deletionPolicy) ? self.template.spec.deletionPolicy
-                : ''left out''])'
+                is %s; must be Delete with retention, or the artifacts would never
+                be deleted''.format([has(self.template.spec.deletionPolicy) ? self.template.spec.deletionPolicy
+                : ''not set''])'
               rule: '!has(self.retention) || has(self.template.spec.deletionPolicy)
                 && self.template.spec.deletionPolicy == ''Delete'''
             - fieldPath: .template
-              messageExpression: '''template.spec.ttlSecondsAfterFinished is %s; a
-                schedule has retention instead, which keeps the last good backup''.format([self.template.spec.ttlSecondsAfterFinished])'
+              messageExpression: '''template.spec.ttlSecondsAfterFinished is %s; use
+                retention instead, which keeps the last good backup''.format([self.template.spec.ttlSecondsAfterFinished])'
               rule: '!has(self.template.spec.ttlSecondsAfterFinished)'
             - fieldPath: .template
-              message: a schedule of a cluster cannot become one of a keyspace, and
-                the other way round; make another schedule
+              message: a schedule cannot be switched between a cluster and a keyspace;
+                create another schedule
               rule: has(self.template.spec.clusterRef) == has(oldSelf.template.spec.clusterRef)
             - fieldPath: .template
               messageExpression: '''template.spec.keyspaceRef.name is %s and cannot
-                become %s; make another schedule''.format([oldSelf.template.spec.keyspaceRef.name,
+                be changed to %s; create another schedule''.format([oldSelf.template.spec.keyspaceRef.name,
                 self.template.spec.keyspaceRef.name])'
               rule: '!has(self.template.spec.keyspaceRef) || !has(oldSelf.template.spec.keyspaceRef)
                 || self.template.spec.keyspaceRef.name == oldSelf.template.spec.keyspaceRef.name'
             - fieldPath: .template
               messageExpression: '''template.spec.clusterRef.name is %s and cannot
-                become %s; make another schedule''.format([oldSelf.template.spec.clusterRef.name,
+                be changed to %s; create another schedule''.format([oldSelf.template.spec.clusterRef.name,
                 self.template.spec.clusterRef.name])'
               rule: '!has(self.template.spec.clusterRef) || !has(oldSelf.template.spec.clusterRef)
                 || self.template.spec.clusterRef.name == oldSelf.template.spec.clusterRef.name'
@@ -641,64 +622,61 @@ spec:
             default:
               observedGeneration: -1
             description: |-
-              Status is what the operator last reported. Until its first report
-              observedGeneration is -1, so that no tool takes the new object for ready.
+              Status is the observed state. observedGeneration is -1 until the first reconcile, so that tools do not
+              consider a new object ready.
             properties:
               active:
-                description: Active are the names of the backups that are running.
+                description: Active lists the names of the running backups.
                 items:
                   type: string
                 type: array
                 x-kubernetes-list-type: atomic
               backupNow:
-                description: |-
-                  BackupNow is the last value of the annotation metastore.io/backup-now for which a
-                  backup was made.
+                description: BackupNow is the last value of the annotation metastore.io/backup-now
+                  that triggered a backup.
                 type: string
               changes:
-                description: Changes describes the archive of changes; absent without
-                  spec.changes.
+                description: Changes describes the change archive, if spec.changes
+                  is set.
                 properties:
                   artifact:
                     description: |-
-                      Artifact is the folder of the archive in the destination: NAMESPACE/CLUSTER/SCHEDULE-changes/ID
-                      or NAMESPACE/KEYSPACE/SCHEDULE-changes/ID, below subPath if the destination has one. ID is the
-                      beginning of the schedule's UID.
+                      Artifact is the archive's directory in the destination, below subPath if set:
+                      NAMESPACE/CLUSTER/SCHEDULE-changes/ID or NAMESPACE/KEYSPACE/SCHEDULE-changes/ID. ID is a prefix of the
+                      schedule's UID.
                     type: string
                   from:
-                    description: From is the oldest moment that can be restored; absent
-                      while there is none.
+                    description: From is the start of the recovery window. It is unset
+                      while the archive is empty.
                     format: date-time
                     type: string
                   gapBackup:
-                    description: GapBackup is the last MetaStoreBackup that was made
+                    description: GapBackup is the last MetaStoreBackup that was created
                       because of a gap.
                     type: string
                   gaps:
                     description: |-
-                      Gaps is how often changes were missed since the archive began. The moments in a gap
-                      cannot be restored.
+                      Gaps is the number of times that the archive has missed changes. A point in time within a gap cannot be
+                      restored.
                     format: int64
                     type: integer
                   lastGap:
-                    description: LastGap is when the last gap was found.
+                    description: LastGap is when the last gap was detected.
                     format: date-time
                     type: string
                   location:
-                    description: |-
-                      Location is the full address of the archive: pvc://CLAIM/ARTIFACT or
-                      s3://BUCKET/PREFIX/ARTIFACT.
+                    description: 'Location is the URL of the archive: pvc://CLAIM/ARTIFACT
+                      or s3://BUCKET/PREFIX/ARTIFACT.'
                     type: string
                   revision:
-                    description: |-
-                      Revision is the revision at that moment: of the keyspace default, or of the schedule's
-                      keyspace.
+                    description: Revision is the latest archived revision of the default
+                      keyspace, or of the schedule's keyspace.
                     format: int64
                     type: integer
                   until:
                     description: |-
-                      Until is the newest stored moment. It is updated about once a minute, so the archive
-                      usually has newer ones.
+                      Until is the end of the recovery window. It is updated about once a minute, so the archive usually
+                      extends further.
                     format: date-time
                     type: string
                 required:
@@ -706,8 +684,8 @@ spec:
                 - location
                 type: object
               conditions:
-                description: Conditions of the schedule. The message of Ready says
-                  what it does or waits for.
+                description: Conditions of the schedule. The message of Ready gives
+                  its current state.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -772,7 +750,8 @@ spec:
                 format: date-time
                 type: string
               lastSuccessfulBackup:
-                description: LastSuccessfulBackup is the name of that backup.
+                description: LastSuccessfulBackup is the name of the last successful
+                  backup.
                 type: string
               lastSuccessfulTime:
                 description: LastSuccessfulTime is when the last successful backup
@@ -780,13 +759,13 @@ spec:
                 format: date-time
                 type: string
               nextScheduleTime:
-                description: NextScheduleTime is when the next backup is due; absent
+                description: NextScheduleTime is when the next backup is due. Unset
                   while suspended.
                 format: date-time
                 type: string
               observedGeneration:
                 description: ObservedGeneration is the generation of the spec that
-                  this status belongs to.
+                  this status reflects.
                 format: int64
                 type: integer
             type: object
@@ -794,7 +773,7 @@ spec:
         - spec
         type: object
         x-kubernetes-validations:
-        - messageExpression: '''metadata.name is %s; allowed are at most 52 characters:
+        - messageExpression: '''metadata.name is %s; must be at most 52 characters:
             backups are named after it''.format([self.metadata.name])'
           rule: size(self.metadata.name) <= 52
     served: true

@@ -49,10 +49,10 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          MetaStoreCluster is a replicated metadata store that speaks the etcd v3 API.
+          MetaStoreCluster is a replicated metadata store that serves the etcd v3 API.
 
-          Its StatefulSet and the Service for clients have the same name; the headless
-          Service is called `<name>-peers`.
+          Its StatefulSet and client Service have the same name as the cluster. The headless Service is named
+          `<name>-peers`.
         properties:
           apiVersion:
             description: |-
@@ -72,22 +72,20 @@ spec:
           metadata:
             type: object
           spec:
-            description: MetaStoreClusterSpec is what the user wants. The operator
-              never writes it.
+            description: MetaStoreClusterSpec is the desired state. The operator never
+              modifies it.
             properties:
               auth:
                 description: |-
-                  Auth makes clients log in as a user; left out, every client may do everything. It
-                  does not protect the port for members: see tls.peer. If you remove it, the operator
-                  turns the check off and keeps users and roles; a check that somebody else turned on
-                  stays on. Without spec.tls.client, passwords cross the network unencrypted.
+                  Auth enables client authentication. If unset, every client has full access. It does not protect the
+                  peer port; see tls.peer. If you remove it, the operator disables authentication, unless someone else
+                  enabled it, and keeps users and roles. Without spec.tls.client, passwords are sent in plaintext.
                 properties:
                   rootCredentialsSecretRef:
                     description: |-
-                      RootCredentialsSecretRef is a Secret with the password of the user root under the
-                      key password, as in the type kubernetes.io/basic-auth. The key username is optional;
-                      if it exists, it has to be root. The operator creates that user, and changes the
-                      password when the Secret changes.
+                      RootCredentialsSecretRef references a Secret with the root user's password under the key password, as
+                      in kubernetes.io/basic-auth. The key username, if present, must be root. The operator creates the user
+                      and updates its password when the Secret changes.
                     properties:
                       name:
                         description: Name of the Secret.
@@ -102,14 +100,13 @@ spec:
                 type: object
               bootstrap:
                 description: |-
-                  Bootstrap fills the new cluster from a backup; left out, it begins empty. It
-                  cannot be changed, and has no effect once the cluster has begun.
+                  Bootstrap initializes a new cluster from a backup. If unset, it starts empty. Immutable, and ignored
+                  once the cluster has started.
                 properties:
                   restore:
                     description: |-
-                      Restore is the name of a MetaStoreRestore of mode NewCluster in the same
-                      namespace, which has to name this cluster. The first member starts once the
-                      restore has filled its volume.
+                      Restore is the name of a MetaStoreRestore with mode NewCluster in the same namespace, which must
+                      reference this cluster. The first member starts once its volume is restored.
                     maxLength: 50
                     minLength: 1
                     type: string
@@ -117,69 +114,65 @@ spec:
                 - restore
                 type: object
               deletionBackup:
-                description: |-
-                  DeletionBackup says where and how the last backup is made with deletionPolicy
-                  BackupThenDelete, which needs it.
+                description: DeletionBackup configures the final backup. Required
+                  with deletionPolicy BackupThenDelete.
                 properties:
                   activeDeadlineSeconds:
                     description: |-
-                      ActiveDeadlineSeconds is how long the backup may take, counted from its creation;
-                      3600 when left out. After that it fails.
+                      ActiveDeadlineSeconds is the time from creation after which an unfinished backup fails. Defaults to
+                      3600.
                     format: int64
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''activeDeadlineSeconds is %s; allowed is
-                        10 to 604800''.format([self])'
+                    - messageExpression: '''activeDeadlineSeconds is %s; must be between
+                        10 and 604800''.format([self])'
                       rule: self >= 10 && self <= 604800
                   backoffLimit:
-                    description: |-
-                      BackoffLimit is how often the backup is tried again after a failure that may pass;
-                      3 when left out.
+                    description: BackoffLimit is the number of retries after transient
+                      failures. Defaults to 3.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''backoffLimit is %s; allowed is 0 to 20''.format([self])'
+                    - messageExpression: '''backoffLimit is %s; must be between 0
+                        and 20''.format([self])'
                       rule: self >= 0 && self <= 20
                   compression:
-                    description: Compression of the stored backup; Zstd when left
-                      out.
+                    description: Compression of the artifact. Defaults to Zstd.
                     enum:
                     - Zstd
                     - None
                     type: string
                   destination:
                     description: |-
-                      BackupDestination is where backups are stored: in a volume or in a bucket of an
-                      S3-compatible store. Each backup gets its own folder there,
-                      NAMESPACE/CLUSTER/BACKUP/ID, so that several clusters can use one destination. For the
-                      backup of a keyspace alone, the name of the MetaStoreKeyspace takes the place of CLUSTER.
+                      BackupDestination is where backups are stored: a PVC or an S3-compatible bucket. Each backup has its own
+                      directory, NAMESPACE/CLUSTER/BACKUP/ID, so clusters can share a destination. For a keyspace backup, the
+                      name of the MetaStoreKeyspace replaces CLUSTER.
                     properties:
                       objectStore:
-                        description: ObjectStore stores backups in a bucket of an
-                          S3-compatible store.
+                        description: ObjectStore stores backups in an S3-compatible
+                          bucket.
                         properties:
                           addressingStyle:
                             description: |-
-                              AddressingStyle is where requests name the bucket: Path in the URL's path, Virtual in the
-                              host name. Auto, the default, chooses by the endpoint.
+                              AddressingStyle selects path-style (Path) or virtual-hosted-style (Virtual) requests. Auto (default)
+                              chooses based on the endpoint.
                             enum:
                             - Auto
                             - Path
                             - Virtual
                             type: string
                           bucket:
-                            description: Bucket is the name of the bucket. It has
-                              to exist.
+                            description: Bucket is the name of an existing bucket.
                             maxLength: 63
                             type: string
                             x-kubernetes-validations:
-                            - messageExpression: '''bucket is %s; allowed are 3 to
-                                63 lower-case letters, digits, dots and dashes''.format([self])'
+                            - messageExpression: '''bucket is %s; must be 3 to 63
+                                lower-case letters, digits, dots and dashes''.format([self])'
                               rule: self.matches('^[a-z0-9][a-z0-9.-]+[a-z0-9]$')
                           caSecretRef:
                             description: |-
-                              CASecretRef is a Secret whose ca.crt has the authority that signed the store's
-                              certificate; left out, the public authorities are trusted.
+                              CASecretRef references a Secret whose ca.crt verifies the object store's certificate. Defaults to the
+                              public CAs.
                             properties:
                               name:
                                 description: Name of the Secret.
@@ -191,9 +184,8 @@ spec:
                             type: object
                           credentialsSecretRef:
                             description: |-
-                              CredentialsSecretRef is a Secret with the keys access-key-id and secret-access-key.
-                              Temporary credentials have a session-token, too. Left out, the role of the service
-                              account is used.
+                              CredentialsSecretRef references a Secret with the keys access-key-id, secret-access-key and, for
+                              temporary credentials, session-token. If unset, the service account's role is used.
                             properties:
                               name:
                                 description: Name of the Secret.
@@ -204,62 +196,61 @@ spec:
                             - name
                             type: object
                           endpoint:
-                            description: Endpoint is the URL of the store.
+                            description: Endpoint is the URL of the object store.
                             maxLength: 512
                             type: string
                             x-kubernetes-validations:
-                            - messageExpression: '''endpoint is %s; allowed is a URL
+                            - messageExpression: '''endpoint is %s; must be a URL
                                 such as https://s3.example.org or http://minio.storage.svc:9000''.format([self])'
                               rule: self.matches('^https?://[A-Za-z0-9.-]+(:[0-9]+)?/?$')
                           kmsKeyID:
                             description: KMSKeyID is the ID, alias or ARN of the key
-                              for aws:kms. Left out, the store chooses the key.
+                              for aws:kms. If unset, the object store chooses.
                             maxLength: 2048
                             type: string
                             x-kubernetes-validations:
-                            - messageExpression: '''kmsKeyID is %s; allowed is the
-                                ID, alias or ARN of a key, such as alias/backups''.format([self])'
+                            - messageExpression: '''kmsKeyID is %s; must be the ID,
+                                alias or ARN of a key, such as alias/backups''.format([self])'
                               rule: self.matches('^[A-Za-z0-9:/_.@+=-]+$')
                           prefix:
-                            description: |-
-                              Prefix is the folder in the bucket that backups go into; the top of the bucket
-                              when left out.
+                            description: Prefix is the key prefix for backups within
+                              the bucket. Defaults to none.
                             maxLength: 256
                             type: string
                             x-kubernetes-validations:
-                            - messageExpression: '''prefix is %s; allowed is a relative
+                            - messageExpression: '''prefix is %s; must be a relative
                                 path of letters, digits, dots, dashes and underscores,
                                 such as backups/store''.format([self])'
                               rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
                                 && !self.matches('(^|/)[.][.]?(/|$)')
                           proxy:
                             description: |-
-                              Proxy is the proxy through which Jobs and the archiver reach the store and STS. Connections
-                              to members never use it.
+                              Proxy is the proxy through which Jobs and the archiver reach the object store and STS. It is never used
+                              for members.
                             properties:
                               noProxy:
                                 description: |-
-                                  NoProxy is a comma-separated list of hosts, domains and CIDRs that are reached directly.
-                                  Names that end in .svc always are.
+                                  NoProxy is a comma-separated list of hosts, domains and CIDRs that bypass the proxy. Names ending in
+                                  .svc always do.
                                 maxLength: 4096
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''proxy.noProxy is %s; allowed
-                                    is a list such as .example.org,10.0.0.0/8''.format([self])'
+                                - messageExpression: '''proxy.noProxy is %s; must
+                                    be a list such as .example.org,10.0.0.0/8''.format([self])'
                                   rule: self.matches('^[][A-Za-z0-9.:/*_, -]*$')
                               url:
                                 description: URL of the proxy, such as http://proxy.example.org:3128.
                                 maxLength: 512
                                 type: string
                                 x-kubernetes-validations:
-                                - message: proxy.url is not valid; allowed is a URL
-                                    such as http://proxy.example.org:3128, and one
-                                    with credentials belongs in urlSecretRef
+                                - message: proxy.url is not valid; must be a URL such
+                                    as http://proxy.example.org:3128; use urlSecretRef
+                                    for a URL with credentials
                                   rule: self.matches('^(https?|socks5h?)://([A-Za-z0-9.-]+|[[][0-9A-Fa-f:.]+[]])(:[0-9]+)?/?$')
                               urlSecretRef:
                                 description: |-
-                                  URLSecretRef is a Secret whose key proxy-url has the URL, for a proxy that requires
-                                  credentials: http://USER:PASSWORD@HOST:PORT.
+                                  URLSecretRef references a Secret with the URL under the key proxy-url, for a proxy with credentials:
+                                  http://USER:PASSWORD@HOST:PORT.
                                 properties:
                                   name:
                                     description: Name of the Secret.
@@ -271,33 +262,32 @@ spec:
                                 type: object
                             type: object
                             x-kubernetes-validations:
-                            - messageExpression: '''proxy has %s; allowed is exactly
+                            - messageExpression: '''proxy has %s; must have exactly
                                 one of url and urlSecretRef''.format([has(self.url)
                                 ? ''url and urlSecretRef'' : ''neither''])'
                               rule: has(self.url) != has(self.urlSecretRef)
                           region:
-                            description: Region of the bucket; left out, the store
-                              is asked for it.
+                            description: Region of the bucket. Detected automatically
+                              if unset.
                             maxLength: 63
                             type: string
                             x-kubernetes-validations:
-                            - messageExpression: '''region is %s; allowed are letters,
-                                digits and dashes, such as eu-central-1''.format([self])'
+                            - messageExpression: '''region is %s; must consist of
+                                letters, digits and dashes, such as eu-central-1''.format([self])'
                               rule: self.matches('^[A-Za-z0-9-]*$')
                           serverSideEncryption:
                             description: |-
-                              ServerSideEncryption asks the store to encrypt uploaded objects: AES256 is SSE-S3, and
-                              aws:kms is SSE-KMS. Left out, the bucket's default applies.
+                              ServerSideEncryption makes the object store encrypt uploads: AES256 for SSE-S3, or aws:kms for SSE-KMS.
+                              Defaults to the bucket's setting.
                             enum:
                             - AES256
                             - aws:kms
                             type: string
                           serviceAccountName:
                             description: |-
-                              ServiceAccountName is the service account of the pods that use the bucket. On
-                              Amazon's EKS, it can have a role with access to the bucket. Left out, it is the
-                              service account of the cluster's podTemplate, or the namespace's default one for the
-                              backup of a keyspace alone.
+                              ServiceAccountName is the service account of the pods that access the bucket. On Amazon EKS, it can
+                              have an IAM role for the bucket. Defaults to the one in the cluster's podTemplate, or for a keyspace
+                              backup to the namespace's default.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -307,16 +297,16 @@ spec:
                         type: object
                         x-kubernetes-validations:
                         - message: an object store has neither credentialsSecretRef
-                            nor serviceAccountName; one of them is needed
+                            nor serviceAccountName; one of them is required
                           rule: has(self.credentialsSecretRef) || has(self.serviceAccountName)
                         - fieldPath: .kmsKeyID
-                          message: kmsKeyID is set; it is allowed with serverSideEncryption
-                            aws:kms only
+                          message: kmsKeyID is set; it requires serverSideEncryption
+                            aws:kms
                           rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption)
                             && self.serverSideEncryption == ''aws:kms'''
                       pvc:
-                        description: PVC stores backups in a volume of the backup's
-                          own namespace.
+                        description: PVC stores backups on a volume in the backup's
+                          namespace.
                         properties:
                           claimName:
                             description: ClaimName is the name of the PersistentVolumeClaim.
@@ -324,7 +314,7 @@ spec:
                             minLength: 1
                             type: string
                           create:
-                            description: Create makes the claim if it does not exist.
+                            description: Create creates the PVC if it does not exist.
                               The operator never deletes it.
                             properties:
                               size:
@@ -335,13 +325,13 @@ spec:
                                 pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                                 x-kubernetes-int-or-string: true
                                 x-kubernetes-validations:
-                                - messageExpression: '''create.size is %s; allowed
-                                    is 1Mi or more''.format([self])'
+                                - messageExpression: '''create.size is %s; must be
+                                    at least 1Mi''.format([self])'
                                   rule: quantity(string(self)).compareTo(quantity('1Mi'))
                                     >= 0
                               storageClassName:
-                                description: StorageClassName of the volume; left
-                                  out, Kubernetes' default class.
+                                description: StorageClassName of the volume. Defaults
+                                  to the default StorageClass.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -349,13 +339,12 @@ spec:
                             - size
                             type: object
                           subPath:
-                            description: |-
-                              SubPath is the folder in the volume that backups go into; the top of the volume
-                              when left out.
+                            description: SubPath is the directory for backups within
+                              the volume. Defaults to the root.
                             maxLength: 256
                             type: string
                             x-kubernetes-validations:
-                            - messageExpression: '''subPath is %s; allowed is a relative
+                            - messageExpression: '''subPath is %s; must be a relative
                                 path of letters, digits, dots, dashes and underscores,
                                 such as backups/store''.format([self])'
                               rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
@@ -365,18 +354,17 @@ spec:
                         type: object
                     type: object
                     x-kubernetes-validations:
-                    - messageExpression: '''a destination has %s; allowed is exactly
+                    - messageExpression: '''a destination has %s; must have exactly
                         one of pvc and objectStore''.format([has(self.pvc) ? ''pvc
                         and objectStore'' : ''neither''])'
                       rule: has(self.pvc) != has(self.objectStore)
                   encryption:
-                    description: Encryption of the stored backup; none when left out.
+                    description: Encryption of the artifact. Defaults to none.
                     properties:
                       secretRef:
                         description: |-
-                          SecretRef is a Secret with age keys. Making a backup needs the key recipients,
-                          with one age recipient a line. Reading it needs the key identity: for restores,
-                          and for backups with verify RestoreTest.
+                          SecretRef references a Secret with age keys. Backups need the key recipients, with one age recipient
+                          per line. Restores, and backups with verify RestoreTest, need the key identity.
                         properties:
                           name:
                             description: Name of the Secret.
@@ -390,9 +378,8 @@ spec:
                     - secretRef
                     type: object
                   resources:
-                    description: |-
-                      Resources are the requests and limits of the container that makes the backup; none
-                      when left out.
+                    description: Resources are the requests and limits of the backup
+                      container. Defaults to none.
                     properties:
                       limits:
                         additionalProperties:
@@ -401,7 +388,8 @@ spec:
                           - type: string
                           pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                           x-kubernetes-int-or-string: true
-                        description: Limits are the most that the container may use.
+                        description: Limits are the maximum resources that the container
+                          may use.
                         maxProperties: 16
                         type: object
                       requests:
@@ -411,37 +399,36 @@ spec:
                           - type: string
                           pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                           x-kubernetes-int-or-string: true
-                        description: Requests are what Kubernetes reserves for the
-                          container.
+                        description: Requests are the resources reserved for the container.
                         maxProperties: 16
                         type: object
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .requests
-                      messageExpression: '''resources.requests.memory is %s; allowed
-                        is at most resources.limits.memory, which is %s''.format([self.requests[''memory''],
+                      messageExpression: '''resources.requests.memory is %s; must
+                        be at most resources.limits.memory, which is %s''.format([self.requests[''memory''],
                         self.limits[''memory'']])'
                       rule: '!has(self.limits) || !has(self.requests) || !(''memory''
                         in self.limits) || !(''memory'' in self.requests) || quantity(string(self.requests[''memory''])).compareTo(quantity(string(self.limits[''memory''])))
                         <= 0'
                     - fieldPath: .requests
-                      messageExpression: '''resources.requests.cpu is %s; allowed
-                        is at most resources.limits.cpu, which is %s''.format([self.requests[''cpu''],
+                      messageExpression: '''resources.requests.cpu is %s; must be
+                        at most resources.limits.cpu, which is %s''.format([self.requests[''cpu''],
                         self.limits[''cpu'']])'
                       rule: '!has(self.limits) || !has(self.requests) || !(''cpu''
                         in self.limits) || !(''cpu'' in self.requests) || quantity(string(self.requests[''cpu''])).compareTo(quantity(string(self.limits[''cpu''])))
                         <= 0'
                     - fieldPath: .limits
-                      messageExpression: '''resources.limits.memory is %s; allowed
-                        is 128Mi or more''.format([self.limits[''memory'']])'
+                      messageExpression: '''resources.limits.memory is %s; must be
+                        at least 128Mi''.format([self.limits[''memory'']])'
                       rule: '!has(self.limits) || !(''memory'' in self.limits) ||
                         quantity(string(self.limits[''memory''])).compareTo(quantity(''128Mi''))
                         >= 0'
                   verify:
                     description: |-
-                      Verify says how the backup is checked before it counts as complete. Checksum, the
-                      default, reads what was stored once more and compares checksums. RestoreTest also
-                      starts a temporary server from it and compares hashes.
+                      Verify is how the backup is verified before it is marked complete. Checksum (default) reads the
+                      artifact back and compares checksums. RestoreTest also starts a temporary server from it and compares
+                      hashes.
                     enum:
                     - Checksum
                     - RestoreTest
@@ -451,11 +438,10 @@ spec:
                 type: object
               deletionPolicy:
                 description: |-
-                  DeletionPolicy says what happens to the volumes when the cluster is deleted.
-                  Retain, the default, keeps them, and a new cluster of the same name continues with
-                  them. Delete deletes them. BackupThenDelete deletes them after a last backup,
-                  which deletionBackup describes; if that fails, the cluster stays until you choose
-                  another policy.
+                  DeletionPolicy determines what happens to the volumes when the cluster is deleted. Retain (default)
+                  keeps them for a new cluster with the same name. Delete deletes them. BackupThenDelete deletes them
+                  after a final backup (see deletionBackup). If that backup fails, deletion is blocked until you change
+                  the policy.
                 enum:
                 - Retain
                 - Delete
@@ -464,37 +450,34 @@ spec:
               engine:
                 default: RocksDB
                 description: |-
-                  Engine is where members keep the data: in RocksDB on the volume, or in memory,
-                  with a log and dumps on the volume. It cannot be changed.
+                  Engine is the storage engine: RocksDB stores data on the volume, and Memory keeps it in memory with a
+                  WAL and snapshots on the volume. Immutable.
                 enum:
                 - Memory
                 - RocksDB
                 type: string
                 x-kubernetes-validations:
-                - messageExpression: '''engine is %s and cannot become %s; make a
-                    new cluster and copy the data''.format([oldSelf, self])'
+                - messageExpression: '''engine is %s and cannot be changed to %s;
+                    create a new cluster and copy the data''.format([oldSelf, self])'
                   rule: self == oldSelf
               hibernated:
-                description: |-
-                  Hibernated stops every member and keeps the volumes. Set it to false to start the
-                  members again.
+                description: Hibernated stops all members and keeps their volumes.
+                  Set it to false to restart them.
                 type: boolean
               image:
                 description: |-
-                  Image is the server image; the operator's default when left out. An image without tag and
-                  digest gets its tag from version, or else from the image that the members run or begin
-                  with. If you remove this field, the members return to status.defaultImage, but keep their
-                  own version if that is newer.
+                  Image is the server image. Defaults to the operator's default. An image without tag or digest takes its
+                  tag from version, or else from the members' current or initial image. If you remove the field, members
+                  return to status.defaultImage, but keep their version if it is newer.
                 maxLength: 512
                 type: string
                 x-kubernetes-validations:
-                - messageExpression: '''image is %s; allowed is an image reference
-                    such as registry.example/metastore:1.2.3''.format([self])'
+                - messageExpression: '''image is %s; must be an image reference such
+                    as registry.example/metastore:1.2.3''.format([self])'
                   rule: self.matches('^[^ :@/]+(:[0-9]+/[^ :@]+|/[^ :@]+)?(:[0-9A-Za-z_][0-9A-Za-z_.-]*)?(@sha256:[0-9a-f]{64})?$')
               imagePullPolicy:
-                description: |-
-                  ImagePullPolicy says when nodes pull the image; left out, Kubernetes decides by
-                  the image's tag.
+                description: ImagePullPolicy of the server container. Defaults to
+                  Kubernetes' choice for the image tag.
                 enum:
                 - Always
                 - IfNotPresent
@@ -502,29 +485,27 @@ spec:
                 type: string
               keyspaces:
                 description: |-
-                  Keyspaces lets MetaStoreKeyspaces have stores of their own in this cluster; left out, it
-                  serves none. It needs members of version 0.2.0 or newer. Setting it for the first time
-                  restarts them one after the other. Later keyspaces restart none.
+                  Keyspaces allows this cluster to host MetaStoreKeyspaces. It requires version 0.2.0 or later. Setting
+                  it for the first time causes a rolling restart; adding keyspaces does not.
 
-                  If you take it away, clients no longer reach the keyspaces under the names of their
-                  Services. The data stay, and are reached again once you set it again.
+                  If you remove it, clients can no longer reach the keyspaces by their Service names. The data is kept,
+                  and is reachable once you set it again.
                 properties:
                   allowedNamespaces:
                     description: |-
-                      AllowedNamespaces are the namespaces whose MetaStoreKeyspaces this cluster serves; left
-                      out, only its own.
+                      AllowedNamespaces selects the namespaces whose MetaStoreKeyspaces this cluster serves. Defaults to its
+                      own.
                     properties:
                       from:
-                        description: |-
-                          From is Same for the cluster's own namespace, Selector for those with certain labels, or
-                          All.
+                        description: From is Same for the cluster's own namespace,
+                          Selector for those that match selector, or All.
                         enum:
                         - Same
                         - Selector
                         - All
                         type: string
                       selector:
-                        description: Selector chooses namespaces by their labels.
+                        description: Selector selects namespaces by label.
                         properties:
                           matchExpressions:
                             description: matchExpressions is a list of label selector
@@ -574,17 +555,15 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - messageExpression: '''allowedNamespaces.from is %s and selector
-                        is %s; from Selector needs a selector, and the others allow
-                        none''.format([self.from, has(self.selector) ? ''set'' : ''not
-                        set''])'
+                        is %s; selector must be set if and only if from is Selector''.format([self.from,
+                        has(self.selector) ? ''set'' : ''not set''])'
                       rule: has(self.selector) == (self.from == 'Selector')
                   domains:
                     description: |-
-                      Domains are further DNS domains for clients that do not know the names of Services, such
-                      as nodes: with stores.example.org, the keyspace a is also a.stores.example.org. Your DNS
-                      has to lead *.stores.example.org to the members. Take this DNS record away before you take
-                      a domain away: later, its clients would get to the keyspace default. A change restarts the
-                      members one after the other.
+                      Domains are extra DNS domains for clients that cannot resolve Service names, such as nodes. With
+                      stores.example.org, keyspace a is also a.stores.example.org, and your DNS must resolve
+                      *.stores.example.org to the members. Remove that record before removing a domain, or its clients will
+                      reach the default keyspace. A change causes a rolling restart.
                     items:
                       maxLength: 180
                       type: string
@@ -592,75 +571,72 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                     x-kubernetes-validations:
-                    - messageExpression: '''keyspaces.domains has %s; allowed are
-                        DNS names in lower case such as stores.example.org''.format([self.filter(d,
+                    - messageExpression: '''keyspaces.domains has %s; must be lower-case
+                        DNS names such as stores.example.org''.format([self.filter(d,
                         !d.matches(''^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?([.][a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)*[.][a-z]([a-z0-9-]{0,61}[a-z0-9])?$''))[0]])'
                       rule: self.all(d, d.matches('^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?([.][a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)*[.][a-z]([a-z0-9-]{0,61}[a-z0-9])?$'))
                   limits:
-                    description: |-
-                      Limits are the most that a MetaStoreKeyspace gets, whatever it asks for; left out, it gets what
-                      it asks for.
+                    description: Limits caps what a MetaStoreKeyspace can request.
+                      If unset, there are no caps.
                     properties:
                       quota:
                         anyOf:
                         - type: integer
                         - type: string
-                        description: Quota is the largest quota of a keyspace.
+                        description: Quota is the maximum quota of a keyspace.
                         pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
-                        - messageExpression: '''limits.quota is %s; allowed is 1Mi
-                            or more''.format([self])'
+                        - messageExpression: '''limits.quota is %s; must be at least
+                            1Mi''.format([self])'
                           rule: quantity(string(self)).compareTo(quantity('1Mi'))
                             >= 0
                       requestsPerSecond:
-                        description: RequestsPerSecond is the most requests a second
-                          that each member serves for one keyspace.
+                        description: RequestsPerSecond is the maximum rate limit of
+                          a keyspace, per member.
                         format: int64
                         type: integer
                         x-kubernetes-validations:
-                        - messageExpression: '''limits.requestsPerSecond is %s; allowed
-                            is 1 to 1000000''.format([self])'
+                        - messageExpression: '''limits.requestsPerSecond is %s; must
+                            be between 1 and 1000000''.format([self])'
                           rule: self >= 1 && self <= 1000000
                       watchers:
-                        description: Watchers is how many watchers of a keyspace each
-                          member serves at most.
+                        description: Watchers is the maximum number of watchers of
+                          a keyspace, per member.
                         format: int64
                         type: integer
                         x-kubernetes-validations:
-                        - messageExpression: '''limits.watchers is %s; allowed is
-                            1 to 10000000''.format([self])'
+                        - messageExpression: '''limits.watchers is %s; must be between
+                            1 and 10000000''.format([self])'
                           rule: self >= 1 && self <= 10000000
                     type: object
                   maxGroups:
                     description: |-
-                      MaxGroups is how many Raft groups the cluster may get; 1 when left out. Each group has a leader of
-                      its own, so that the writes of many keyspaces use more than one member. When a leader has too much
-                      to do, the operator adds a group and moves keyspaces to it. Their clients are served meanwhile. It
-                      adds none before an upgrade is finished. A group cannot be removed.
+                      MaxGroups is the maximum number of Raft groups. Each group has its own leader, which spreads the write
+                      load of many keyspaces across members. When a leader is overloaded, the operator adds a group and moves
+                      keyspaces to it without downtime. No group is added during an unfinished upgrade, and groups cannot be
+                      removed. Defaults to 1.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''keyspaces.maxGroups is %s; allowed is
-                        1 to 64''.format([self])'
+                    - messageExpression: '''keyspaces.maxGroups is %s; must be between
+                        1 and 64''.format([self])'
                       rule: self >= 1 && self <= 64
                 type: object
               networkPolicy:
                 description: |-
-                  NetworkPolicy lets the operator make a NetworkPolicy, so that only members reach
-                  port 2380; left out, there is none. Without the policy and without tls.peer, every
-                  pod that reaches this port can act as a member, and read and change everything.
+                  NetworkPolicy creates a NetworkPolicy that allows only members to reach port 2380. Without it and
+                  without tls.peer, any pod that can reach this port can act as a member, and read and modify all data.
 
-                  The network of the Kubernetes cluster has to enforce such policies. In a service mesh that
-                  tunnels connections, such as Istio's ambient mode, the policy does not protect port 2380:
-                  set spec.tls.peer.mode to Required. Policies add up: without clientsFrom, this policy also
-                  opens all other ports that a policy of yours restricts.
+                  The network plugin must enforce NetworkPolicies. In a service mesh that tunnels connections, such as
+                  Istio's ambient mode, the policy does not protect port 2380: set spec.tls.peer.mode to Required.
+                  Policies are additive: without clientsFrom, this policy also opens all other ports that your own
+                  policies restrict.
                 properties:
                   clientsFrom:
                     description: |-
-                      ClientsFrom are those who may reach all other ports; left out, everybody may. Name
-                      all who need them: your clients, the operator, the cluster's own pods, which include
-                      backups, and Prometheus.
+                      ClientsFrom lists the sources allowed on all other ports. If unset, all are allowed. Include your
+                      clients, the operator, the cluster's own pods (including backups) and Prometheus.
                     items:
                       description: |-
                         NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of
@@ -797,155 +773,147 @@ spec:
                     type: array
                 type: object
               paused:
-                description: |-
-                  Paused stops the operator from changing anything but the addresses of keyspaces, which
-                  follow the pods; it goes on reporting the status.
+                description: Paused stops all changes by the operator, except to keyspace
+                  DNS names. The status is still updated.
                 type: boolean
               podTemplate:
-                description: |-
-                  PodTemplate changes the pods of the members. A change restarts them one after the
-                  other.
+                description: PodTemplate customizes the members' pods. A change causes
+                  a rolling restart.
                 properties:
                   metadata:
-                    description: PodMetadata are labels and annotations added to each
-                      pod.
+                    description: PodMetadata holds labels and annotations to add to
+                      each pod.
                     properties:
                       annotations:
                         additionalProperties:
                           type: string
-                        description: Annotations that are added to each pod, except
-                          those of metastore.io/.
+                        description: Annotations to add to each pod. The prefix metastore.io/
+                          is reserved.
                         maxProperties: 64
                         type: object
                         x-kubernetes-validations:
                         - messageExpression: '''podTemplate.metadata.annotations has
-                            %s; annotations of metastore.io/ belong to the operator''.format([self.filter(k,
+                            %s; the prefix metastore.io/ is reserved for the operator''.format([self.filter(k,
                             k.startsWith(''metastore.io/''))])'
                           rule: self.all(k, !k.startsWith('metastore.io/'))
                       labels:
                         additionalProperties:
                           type: string
-                        description: |-
-                          Labels that are added to each pod, except those of app.kubernetes.io/ and
-                          metastore.io/.
+                        description: Labels to add to each pod. The prefixes app.kubernetes.io/
+                          and metastore.io/ are reserved.
                         maxProperties: 64
                         type: object
                         x-kubernetes-validations:
                         - messageExpression: '''podTemplate.metadata.labels has %s;
-                            labels of app.kubernetes.io/ and metastore.io/ belong
-                            to the operator''.format([self.filter(k, k.startsWith(''app.kubernetes.io/'')
+                            the prefixes app.kubernetes.io/ and metastore.io/ are
+                            reserved for the operator''.format([self.filter(k, k.startsWith(''app.kubernetes.io/'')
                             || k.startsWith(''metastore.io/''))])'
                           rule: self.all(k, !k.startsWith('app.kubernetes.io/') &&
                             !k.startsWith('metastore.io/'))
                     type: object
                   probes:
-                    description: |-
-                      ProbesOverlay changes how often the probes ask a member, and how many failures
-                      they allow.
+                    description: ProbesOverlay overrides the timing and failure thresholds
+                      of the probes.
                     properties:
                       liveness:
-                        description: |-
-                          Liveness restarts a member that hangs. By default it asks every 10 seconds and
-                          allows 6 failures.
+                        description: Liveness restarts a member that hangs. Defaults
+                          to a period of 10 seconds and 6 failures.
                         properties:
                           failureThreshold:
-                            description: FailureThreshold is how many checks in a
-                              row have to fail before Kubernetes acts.
+                            description: FailureThreshold is the number of consecutive
+                              failures before the probe fails.
                             format: int32
                             type: integer
                             x-kubernetes-validations:
-                            - messageExpression: '''failureThreshold is %s; allowed
-                                is 1 to 86400''.format([self])'
+                            - messageExpression: '''failureThreshold is %s; must be
+                                between 1 and 86400''.format([self])'
                               rule: self >= 1 && self <= 86400
                           periodSeconds:
-                            description: PeriodSeconds is the time between two checks.
+                            description: PeriodSeconds is the interval between probes.
                             format: int32
                             type: integer
                             x-kubernetes-validations:
-                            - messageExpression: '''periodSeconds is %s; allowed is
-                                1 to 300''.format([self])'
+                            - messageExpression: '''periodSeconds is %s; must be between
+                                1 and 300''.format([self])'
                               rule: self >= 1 && self <= 300
                           timeoutSeconds:
-                            description: |-
-                              TimeoutSeconds is how long the member may take to answer; 5 when left out, for
-                              readiness 3.
+                            description: TimeoutSeconds is the probe timeout. Defaults
+                              to 5, or 3 for readiness.
                             format: int32
                             type: integer
                             x-kubernetes-validations:
-                            - messageExpression: '''timeoutSeconds is %s; allowed
-                                is 1 to 300''.format([self])'
+                            - messageExpression: '''timeoutSeconds is %s; must be
+                                between 1 and 300''.format([self])'
                               rule: self >= 1 && self <= 300
                         type: object
                       readiness:
                         description: |-
-                          Readiness takes a member without a quorum out of the Service. By default it asks
-                          every 2 seconds and allows 3 failures.
+                          Readiness removes a member without quorum from the Service. Defaults to a period of 2 seconds and 3
+                          failures.
                         properties:
                           failureThreshold:
-                            description: FailureThreshold is how many checks in a
-                              row have to fail before Kubernetes acts.
+                            description: FailureThreshold is the number of consecutive
+                              failures before the probe fails.
                             format: int32
                             type: integer
                             x-kubernetes-validations:
-                            - messageExpression: '''failureThreshold is %s; allowed
-                                is 1 to 86400''.format([self])'
+                            - messageExpression: '''failureThreshold is %s; must be
+                                between 1 and 86400''.format([self])'
                               rule: self >= 1 && self <= 86400
                           periodSeconds:
-                            description: PeriodSeconds is the time between two checks.
+                            description: PeriodSeconds is the interval between probes.
                             format: int32
                             type: integer
                             x-kubernetes-validations:
-                            - messageExpression: '''periodSeconds is %s; allowed is
-                                1 to 300''.format([self])'
+                            - messageExpression: '''periodSeconds is %s; must be between
+                                1 and 300''.format([self])'
                               rule: self >= 1 && self <= 300
                           timeoutSeconds:
-                            description: |-
-                              TimeoutSeconds is how long the member may take to answer; 5 when left out, for
-                              readiness 3.
+                            description: TimeoutSeconds is the probe timeout. Defaults
+                              to 5, or 3 for readiness.
                             format: int32
                             type: integer
                             x-kubernetes-validations:
-                            - messageExpression: '''timeoutSeconds is %s; allowed
-                                is 1 to 300''.format([self])'
+                            - messageExpression: '''timeoutSeconds is %s; must be
+                                between 1 and 300''.format([self])'
                               rule: self >= 1 && self <= 300
                         type: object
                       startup:
                         description: |-
-                          Startup restarts a member that does not start in time. By default it asks every
-                          second and allows 600 failures.
+                          Startup restarts a member that does not start in time. Defaults to a period of 1 second and 600
+                          failures.
                         properties:
                           failureThreshold:
-                            description: FailureThreshold is how many checks in a
-                              row have to fail before Kubernetes acts.
+                            description: FailureThreshold is the number of consecutive
+                              failures before the probe fails.
                             format: int32
                             type: integer
                             x-kubernetes-validations:
-                            - messageExpression: '''failureThreshold is %s; allowed
-                                is 1 to 86400''.format([self])'
+                            - messageExpression: '''failureThreshold is %s; must be
+                                between 1 and 86400''.format([self])'
                               rule: self >= 1 && self <= 86400
                           periodSeconds:
-                            description: PeriodSeconds is the time between two checks.
+                            description: PeriodSeconds is the interval between probes.
                             format: int32
                             type: integer
                             x-kubernetes-validations:
-                            - messageExpression: '''periodSeconds is %s; allowed is
-                                1 to 300''.format([self])'
+                            - messageExpression: '''periodSeconds is %s; must be between
+                                1 and 300''.format([self])'
                               rule: self >= 1 && self <= 300
                           timeoutSeconds:
-                            description: |-
-                              TimeoutSeconds is how long the member may take to answer; 5 when left out, for
-                              readiness 3.
+                            description: TimeoutSeconds is the probe timeout. Defaults
+                              to 5, or 3 for readiness.
                             format: int32
                             type: integer
                             x-kubernetes-validations:
-                            - messageExpression: '''timeoutSeconds is %s; allowed
-                                is 1 to 300''.format([self])'
+                            - messageExpression: '''timeoutSeconds is %s; must be
+                                between 1 and 300''.format([self])'
                               rule: self >= 1 && self <= 300
                         type: object
                     type: object
                   spec:
-                    description: PodSpecOverlay has the fields of a pod's spec that
-                      users may set.
+                    description: PodSpecOverlay holds the pod spec fields that users
+                      may set.
                     properties:
                       affinity:
                         description: |-
@@ -1897,8 +1865,8 @@ spec:
                       nodeSelector:
                         additionalProperties:
                           type: string
-                        description: NodeSelector has the labels that a node needs
-                          to run a member.
+                        description: NodeSelector restricts members to nodes with
+                          these labels.
                         type: object
                       priorityClassName:
                         description: PriorityClassName is the priority class of the
@@ -1906,47 +1874,45 @@ spec:
                         maxLength: 253
                         type: string
                       securityContext:
-                        description: |-
-                          PodSecurityOverlay chooses the user, the groups and the SELinux label of the pods.
-                          Members cannot run as root.
+                        description: PodSecurityOverlay sets the user, groups and
+                          SELinux label of the pods. Members cannot run as root.
                         properties:
                           fsGroup:
                             description: FSGroup is the group that owns the volume's
-                              files; 65532 when left out.
+                              files. Defaults to 65532.
                             format: int64
                             type: integer
                             x-kubernetes-validations:
                             - messageExpression: '''podTemplate.spec.securityContext.fsGroup
-                                is %s; allowed is 1 to 2147483647''.format([self])'
+                                is %s; must be between 1 and 2147483647''.format([self])'
                               rule: self >= 1 && self <= 2147483647
                           fsGroupChangePolicy:
                             description: |-
-                              FSGroupChangePolicy says when the volume's files are given to fsGroup: at every
-                              start (Always), or only if the volume's top folder has another group
-                              (OnRootMismatch, the default).
+                              FSGroupChangePolicy determines when the volume's ownership is changed to fsGroup: on every start
+                              (Always), or only if its root directory has another group (OnRootMismatch, the default).
                             enum:
                             - OnRootMismatch
                             - Always
                             type: string
                           runAsGroup:
-                            description: RunAsGroup is the group ID of the server;
-                              65532 when left out.
+                            description: RunAsGroup is the group ID of the server.
+                              Defaults to 65532.
                             format: int64
                             type: integer
                             x-kubernetes-validations:
                             - messageExpression: '''podTemplate.spec.securityContext.runAsGroup
-                                is %s; allowed is 1 to 2147483647: members do not
-                                run as root''.format([self])'
+                                is %s; must be between 1 and 2147483647: members do
+                                not run as root''.format([self])'
                               rule: self >= 1 && self <= 2147483647
                           runAsUser:
-                            description: RunAsUser is the user ID of the server; 65532
-                              when left out.
+                            description: RunAsUser is the user ID of the server. Defaults
+                              to 65532.
                             format: int64
                             type: integer
                             x-kubernetes-validations:
                             - messageExpression: '''podTemplate.spec.securityContext.runAsUser
-                                is %s; allowed is 1 to 2147483647: members do not
-                                run as root''.format([self])'
+                                is %s; must be between 1 and 2147483647: members do
+                                not run as root''.format([self])'
                               rule: self >= 1 && self <= 2147483647
                           seLinuxOptions:
                             description: SELinuxOptions are the SELinux label of the
@@ -1977,17 +1943,16 @@ spec:
                         type: string
                       terminationGracePeriodSeconds:
                         description: |-
-                          TerminationGracePeriodSeconds is how long a member may take to stop, which
-                          includes handing over the leadership and writing its data out; 30 when left out.
+                          TerminationGracePeriodSeconds is the time allowed for graceful shutdown, including leadership transfer
+                          and flushing data. Defaults to 30.
                         format: int64
                         type: integer
                         x-kubernetes-validations:
                         - messageExpression: '''podTemplate.spec.terminationGracePeriodSeconds
-                            is %s; allowed is 5 to 3600''.format([self])'
+                            is %s; must be between 5 and 3600''.format([self])'
                           rule: self >= 5 && self <= 3600
                       tolerations:
-                        description: Tolerations are the taints of nodes that members
-                          accept.
+                        description: Tolerations of the members' pods.
                         items:
                           description: |-
                             The pod this Toleration is attached to tolerates any taint that matches
@@ -2029,9 +1994,8 @@ spec:
                         x-kubernetes-list-type: atomic
                       topologySpreadConstraints:
                         description: |-
-                          TopologySpreadConstraints replace the operator's defaults, which spread members over
-                          nodes and zones where possible. An empty list turns those off. Neither affects
-                          spec.requiredSpread.
+                          TopologySpreadConstraints replace the operator's defaults, which spread members over nodes and zones
+                          where possible. An empty list disables the defaults. spec.requiredSpread applies regardless.
                         items:
                           description: TopologySpreadConstraint specifies how to spread
                             matching pods among the given topology.
@@ -2208,46 +2172,42 @@ spec:
                     type: object
                 type: object
               repair:
-                description: |-
-                  Repair says what the operator does by itself when a member, a node or the quorum
-                  is lost.
+                description: Repair configures automatic repair after the loss of
+                  a member, a node or quorum.
                 properties:
                   gracePeriod:
                     description: |-
-                      GracePeriod is how long a loss must have lasted before the operator gives data up,
-                      such as 30s or 5m. When left out, it is 30 seconds for a member whose data are
-                      gone or damaged, and 5 minutes for a lost node or quorum.
+                      GracePeriod is how long a failure must last before the operator discards data, such as 30s or 5m.
+                      Defaults to 30s for lost or corrupt data, and 5m for a lost node or lost quorum.
                     type: string
                     x-kubernetes-validations:
-                    - messageExpression: '''repair.gracePeriod is %s; allowed is a
-                        duration such as 30s or 5m, of 1s to 24h''.format([self])'
+                    - messageExpression: '''repair.gracePeriod is %s; must be a duration
+                        such as 30s or 5m, between 1s and 24h''.format([self])'
                       rule: self.matches('^([0-9]+(h|m|s))+$') && duration(self) >=
                         duration('1s') && duration(self) <= duration('24h')
                   lostNode:
                     description: |-
-                      LostNode says what happens to a member whose node does not respond. Wait, the
-                      default, waits for the node. Replace gives up the member and its volume. Once the
-                      Node object is deleted, members whose volumes are bound to that node are lost with
-                      either policy.
+                      LostNode determines what happens to a member whose node is unreachable. Wait (default) waits for the
+                      node. Replace replaces the member and its volume. With either policy, a member whose volume is bound to
+                      a deleted Node is considered lost.
                     enum:
                     - Wait
                     - Replace
                     type: string
                   mode:
                     description: |-
-                      Mode says what happens to a member whose data are lost or damaged. Automatic, the
-                      default, replaces it while the others have a quorum. Manual only reports it:
-                      remove it from the cluster yourself, and a new member takes its place.
+                      Mode determines what happens to a member whose data is lost or corrupt. Automatic (default) replaces it
+                      if the others have quorum. Manual only reports it; a replacement is added once you remove it from the
+                      cluster.
                     enum:
                     - Automatic
                     - Manual
                     type: string
                   quorumLoss:
                     description: |-
-                      QuorumLoss says what happens when so many members have lost their data that no
-                      quorum can come back. Wait, the default, waits until you allow the recovery.
-                      Recover starts the cluster anew from the best member that is left; writes that
-                      only lost members had are lost.
+                      QuorumLoss determines what happens when quorum is permanently lost because too many members have lost
+                      their data. Wait (default) waits for you to approve a recovery. Recover forces a new cluster from the
+                      most up-to-date surviving member, losing any writes that only the lost members had.
                     enum:
                     - Wait
                     - Recover
@@ -2260,26 +2220,25 @@ spec:
                 format: int32
                 type: integer
                 x-kubernetes-validations:
-                - messageExpression: '''replicas is %s; allowed are 1, 3, 5 and 7''.format([self])'
+                - messageExpression: '''replicas is %s; must be 1, 3, 5 or 7''.format([self])'
                   rule: self in [1, 3, 5, 7]
               requiredSpread:
                 description: |-
-                  RequiredSpread requires that no node (Nodes) or no zone (Zones) runs so many members that
-                  its failure loses quorum: at most 1 of 3, 2 of 5, or 3 of 7. That takes three nodes or zones.
-                  A pod that does not fit stays Pending. Left out, spreading is only preferred.
+                  RequiredSpread requires that no node (Nodes) or no zone (Zones) runs so many members that its failure
+                  loses quorum: at most 1 of 3, 2 of 5, or 3 of 7. That takes three nodes or zones. A pod that does not
+                  fit stays Pending. If unset, spreading is only preferred.
 
-                  It applies in addition to the rules in podTemplate, but replaces a DoNotSchedule constraint
-                  with the same topologyKey. A change causes a rolling restart, and so does scaling to or from
-                  5 or 7 members while it is set.
+                  It applies in addition to the rules in podTemplate, but replaces a DoNotSchedule constraint with the
+                  same topologyKey. A change causes a rolling restart, and so does scaling to or from 5 or 7 members
+                  while it is set.
                 enum:
                 - Nodes
                 - Zones
                 type: string
               resources:
                 description: |-
-                  Resources are the requests and limits of each member's container. RocksDB's memory
-                  and the limit of Go's heap (GOMEMLIMIT) follow from the memory limit. A change
-                  restarts the members one after the other.
+                  Resources are the requests and limits of each member's container. RocksDB's memory and GOMEMLIMIT are
+                  derived from the memory limit. A change causes a rolling restart.
                 properties:
                   limits:
                     additionalProperties:
@@ -2288,7 +2247,8 @@ spec:
                       - type: string
                       pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                       x-kubernetes-int-or-string: true
-                    description: Limits are the most that the container may use.
+                    description: Limits are the maximum resources that the container
+                      may use.
                     maxProperties: 16
                     type: object
                   requests:
@@ -2298,74 +2258,73 @@ spec:
                       - type: string
                       pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                       x-kubernetes-int-or-string: true
-                    description: Requests are what Kubernetes reserves for the container.
+                    description: Requests are the resources reserved for the container.
                     maxProperties: 16
                     type: object
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .requests
-                  messageExpression: '''resources.requests.memory is %s; allowed is
-                    at most resources.limits.memory, which is %s''.format([self.requests[''memory''],
+                  messageExpression: '''resources.requests.memory is %s; must be at
+                    most resources.limits.memory, which is %s''.format([self.requests[''memory''],
                     self.limits[''memory'']])'
                   rule: '!has(self.limits) || !has(self.requests) || !(''memory''
                     in self.limits) || !(''memory'' in self.requests) || quantity(string(self.requests[''memory''])).compareTo(quantity(string(self.limits[''memory''])))
                     <= 0'
                 - fieldPath: .requests
-                  messageExpression: '''resources.requests.cpu is %s; allowed is at
-                    most resources.limits.cpu, which is %s''.format([self.requests[''cpu''],
+                  messageExpression: '''resources.requests.cpu is %s; must be at most
+                    resources.limits.cpu, which is %s''.format([self.requests[''cpu''],
                     self.limits[''cpu'']])'
                   rule: '!has(self.limits) || !has(self.requests) || !(''cpu'' in
                     self.limits) || !(''cpu'' in self.requests) || quantity(string(self.requests[''cpu''])).compareTo(quantity(string(self.limits[''cpu''])))
                     <= 0'
                 - fieldPath: .limits
-                  messageExpression: '''resources.limits.memory is %s; allowed is
-                    128Mi or more''.format([self.limits[''memory'']])'
+                  messageExpression: '''resources.limits.memory is %s; must be at
+                    least 128Mi''.format([self.limits[''memory'']])'
                   rule: '!has(self.limits) || !(''memory'' in self.limits) || quantity(string(self.limits[''memory''])).compareTo(quantity(''128Mi''))
                     >= 0'
               rocksdb:
                 description: |-
-                  RocksDB tunes the engine RocksDB; left out, its settings follow from the
-                  container's limits. A change restarts the members one after the other.
+                  RocksDB tunes the RocksDB engine. If unset, the settings are derived from the container's limits. A
+                  change causes a rolling restart.
                 properties:
                   blockCacheSize:
                     anyOf:
                     - type: integer
                     - type: string
                     description: |-
-                      BlockCacheSize is the memory for uncompressed blocks, indexes and filters; a
-                      quarter of the container's memory when left out.
+                      BlockCacheSize is the memory for uncompressed blocks, indexes and filters. Defaults to 25% of the
+                      container's memory.
                     pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
-                    - messageExpression: '''rocksdb.blockCacheSize is %s; allowed
-                        is 1Mi or more''.format([self])'
+                    - messageExpression: '''rocksdb.blockCacheSize is %s; must be
+                        at least 1Mi''.format([self])'
                       rule: quantity(string(self)).compareTo(quantity('1Mi')) >= 0
                   bloomBitsPerKey:
-                    description: |-
-                      BloomBitsPerKey is the size of the bloom filters, in bits for each key; 10 when
-                      left out, 0 turns them off.
+                    description: BloomBitsPerKey is the size of the Bloom filters
+                      in bits per key; 0 disables them. Defaults to 10.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''rocksdb.bloomBitsPerKey is %s; allowed
-                        is 0 to 32''.format([self])'
+                    - messageExpression: '''rocksdb.bloomBitsPerKey is %s; must be
+                        between 0 and 32''.format([self])'
                       rule: self >= 0 && self <= 32
                   bytesPerSync:
                     anyOf:
                     - type: integer
                     - type: string
                     description: |-
-                      BytesPerSync is how many bytes of a file are written before the kernel is asked to
-                      start writing them out; 1Mi when left out, 0 leaves it to the kernel.
+                      BytesPerSync is the number of bytes written to a file before writeback is started; 0 leaves writeback
+                      to the kernel. Defaults to 1Mi.
                     pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
-                    - messageExpression: '''rocksdb.bytesPerSync is %s; allowed is
-                        0 to 1Gi''.format([self])'
+                    - messageExpression: '''rocksdb.bytesPerSync is %s; must be between
+                        0 and 1Gi''.format([self])'
                       rule: quantity(string(self)).compareTo(quantity('0')) >= 0 &&
                         quantity(string(self)).compareTo(quantity('1Gi')) <= 0
                   compression:
-                    description: Compression of RocksDB's files; LZ4 when left out.
+                    description: Compression of RocksDB's files. Defaults to LZ4.
                     enum:
                     - None
                     - Snappy
@@ -2373,66 +2332,66 @@ spec:
                     - ZSTD
                     type: string
                   level0FileNumCompactionTrigger:
-                    description: Level0FileNumCompactionTrigger is the number of level-0
-                      files that starts a compaction; 4 when left out.
+                    description: |-
+                      Level0FileNumCompactionTrigger is the number of level-0 files that triggers a compaction. Defaults to
+                      4.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
                     - messageExpression: '''rocksdb.level0FileNumCompactionTrigger
-                        is %s; allowed is 1 to 1000''.format([self])'
+                        is %s; must be between 1 and 1000''.format([self])'
                       rule: self >= 1 && self <= 1000
                   level0SlowdownWritesTrigger:
-                    description: Level0SlowdownWritesTrigger is the number of level-0
-                      files that slows writers down; 20 when left out.
+                    description: |-
+                      Level0SlowdownWritesTrigger is the number of level-0 files at which writes are throttled. Defaults to
+                      20.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
                     - messageExpression: '''rocksdb.level0SlowdownWritesTrigger is
-                        %s; allowed is 2 to 1000''.format([self])'
+                        %s; must be between 2 and 1000''.format([self])'
                       rule: self >= 2 && self <= 1000
                   level0StopWritesTrigger:
                     description: Level0StopWritesTrigger is the number of level-0
-                      files that stops writers; 36 when left out.
+                      files at which writes stop. Defaults to 36.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
                     - messageExpression: '''rocksdb.level0StopWritesTrigger is %s;
-                        allowed is 3 to 1000''.format([self])'
+                        must be between 3 and 1000''.format([self])'
                       rule: self >= 3 && self <= 1000
                   maxBackgroundJobs:
                     description: |-
-                      MaxBackgroundJobs is how many flushes and compactions may run at the same time;
-                      when left out, one for each processor, but at least 2 and at most 8.
+                      MaxBackgroundJobs is the maximum number of concurrent flushes and compactions. Defaults to one per CPU,
+                      between 2 and 8.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''rocksdb.maxBackgroundJobs is %s; allowed
-                        is 2 to 64''.format([self])'
+                    - messageExpression: '''rocksdb.maxBackgroundJobs is %s; must
+                        be between 2 and 64''.format([self])'
                       rule: self >= 2 && self <= 64
                   maxOpenFiles:
-                    description: |-
-                      MaxOpenFiles is how many files RocksDB may keep open; 1024 when left out, -1 for
-                      any number.
+                    description: MaxOpenFiles is the maximum number of files that
+                      RocksDB keeps open; -1 is unlimited. Defaults to 1024.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''rocksdb.maxOpenFiles is %s; allowed is
-                        -1 or 64 to 1000000''.format([self])'
+                    - messageExpression: '''rocksdb.maxOpenFiles is %s; must be -1
+                        or between 64 and 1000000''.format([self])'
                       rule: self == -1 || (self >= 64 && self <= 1000000)
                   maxWriteBufferNumber:
-                    description: |-
-                      MaxWriteBufferNumber is how many memtables there may be, including the one that is
-                      being written; 4 when left out.
+                    description: MaxWriteBufferNumber is the maximum number of memtables,
+                      including the active one. Defaults to 4.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''rocksdb.maxWriteBufferNumber is %s; allowed
-                        is 2 to 16''.format([self])'
+                    - messageExpression: '''rocksdb.maxWriteBufferNumber is %s; must
+                        be between 2 and 16''.format([self])'
                       rule: self >= 2 && self <= 16
                   profile:
                     description: |-
-                      Profile Auto, the default, derives every setting from the container's limits.
-                      Custom takes the settings that are given here and derives the others.
+                      Profile Auto (default) derives every setting from the container's limits. Custom uses the settings
+                      given here and derives the rest.
                     enum:
                     - Auto
                     - Custom
@@ -2442,18 +2401,18 @@ spec:
                     - type: integer
                     - type: string
                     description: |-
-                      WriteBufferSize is the size of one memtable. When left out, it is 1/32 of the
-                      container's memory, but at least 4Mi and at most 64Mi.
+                      WriteBufferSize is the size of one memtable. Defaults to 1/32 of the container's memory, between 4Mi
+                      and 64Mi.
                     pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
-                    - messageExpression: '''rocksdb.writeBufferSize is %s; allowed
-                        is 1Mi to 4Gi''.format([self])'
+                    - messageExpression: '''rocksdb.writeBufferSize is %s; must be
+                        between 1Mi and 4Gi''.format([self])'
                       rule: quantity(string(self)).compareTo(quantity('1Mi')) >= 0
                         && quantity(string(self)).compareTo(quantity('4Gi')) <= 0
                 type: object
                 x-kubernetes-validations:
-                - messageExpression: '''rocksdb.profile is %s but single settings
+                - messageExpression: '''rocksdb.profile is %s but individual settings
                     are set; they are allowed only with profile Custom''.format([has(self.profile)
                     ? self.profile : ''Auto''])'
                   rule: (has(self.profile) && self.profile == 'Custom') || !(has(self.blockCacheSize)
@@ -2463,33 +2422,31 @@ spec:
                     || has(self.level0SlowdownWritesTrigger) || has(self.level0StopWritesTrigger)
                     || has(self.bytesPerSync))
                 - messageExpression: '''rocksdb.level0SlowdownWritesTrigger is %s;
-                    allowed is more than level0FileNumCompactionTrigger, which is
+                    must be greater than level0FileNumCompactionTrigger, which is
                     %s''.format([has(self.level0SlowdownWritesTrigger) ? self.level0SlowdownWritesTrigger
                     : 20, has(self.level0FileNumCompactionTrigger) ? self.level0FileNumCompactionTrigger
                     : 4])'
                   rule: '(has(self.level0SlowdownWritesTrigger) ? self.level0SlowdownWritesTrigger
                     : 20) > (has(self.level0FileNumCompactionTrigger) ? self.level0FileNumCompactionTrigger
                     : 4)'
-                - messageExpression: '''rocksdb.level0StopWritesTrigger is %s; allowed
-                    is more than level0SlowdownWritesTrigger, which is %s''.format([has(self.level0StopWritesTrigger)
+                - messageExpression: '''rocksdb.level0StopWritesTrigger is %s; must
+                    be greater than level0SlowdownWritesTrigger, which is %s''.format([has(self.level0StopWritesTrigger)
                     ? self.level0StopWritesTrigger : 36, has(self.level0SlowdownWritesTrigger)
                     ? self.level0SlowdownWritesTrigger : 20])'
                   rule: '(has(self.level0StopWritesTrigger) ? self.level0StopWritesTrigger
                     : 36) > (has(self.level0SlowdownWritesTrigger) ? self.level0SlowdownWritesTrigger
                     : 20)'
               server:
-                description: |-
-                  Server holds the settings that both engines have. A change restarts the members
-                  one after the other.
+                description: Server holds the settings common to both engines. A change
+                  causes a rolling restart.
                 properties:
                   autoCompaction:
-                    description: |-
-                      AutoCompaction deletes old revisions regularly. Left out, they are kept until a
-                      client compacts.
+                    description: AutoCompaction compacts old revisions automatically.
+                      If unset, they are kept until a client compacts.
                     properties:
                       mode:
-                        description: 'Mode says what retention counts: time with Periodic,
-                          revisions with Revision.'
+                        description: 'Mode is the unit of retention: time for Periodic,
+                          revisions for Revision.'
                         enum:
                         - Periodic
                         - Revision
@@ -2507,90 +2464,86 @@ spec:
                     x-kubernetes-validations:
                     - fieldPath: .retention
                       messageExpression: '''server.autoCompaction.retention is %s;
-                        allowed with mode Periodic is a duration such as 1h or 30m''.format([self.retention])'
+                        with mode Periodic it must be a duration such as 1h or 30m''.format([self.retention])'
                       rule: self.mode != 'Periodic' || self.retention.matches('^([0-9]+(h|m|s))+$')
                     - fieldPath: .retention
                       messageExpression: '''server.autoCompaction.retention is %s;
-                        allowed with mode Revision is a number of revisions such as
+                        with mode Revision it must be a number of revisions such as
                         10000''.format([self.retention])'
                       rule: self.mode != 'Revision' || self.retention.matches('^[1-9][0-9]{0,17}$')
                   electionTimeoutMillis:
                     description: |-
-                      ElectionTimeoutMillis is how long a follower waits without a heartbeat before it
-                      stands for election, in milliseconds; 1000 when left out. It has to be at least
-                      five times the heartbeat interval.
+                      ElectionTimeoutMillis is how long a follower waits without a heartbeat before it starts an election, in
+                      milliseconds. It must be at least five times the heartbeat interval. Defaults to 1000.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''server.electionTimeoutMillis is %s; allowed
-                        is 50 to 50000''.format([self])'
+                    - messageExpression: '''server.electionTimeoutMillis is %s; must
+                        be between 50 and 50000''.format([self])'
                       rule: self >= 50 && self <= 50000
                   heartbeatIntervalMillis:
-                    description: |-
-                      HeartbeatIntervalMillis is the time between two heartbeats of the leader, in
-                      milliseconds; 100 when left out.
+                    description: HeartbeatIntervalMillis is the leader's heartbeat
+                      interval in milliseconds. Defaults to 100.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
                     - messageExpression: '''server.heartbeatIntervalMillis is %s;
-                        allowed is 10 to 10000''.format([self])'
+                        must be between 10 and 10000''.format([self])'
                       rule: self >= 10 && self <= 10000
                   quotaBackendBytes:
                     anyOf:
                     - type: integer
                     - type: string
                     description: |-
-                      QuotaBackendBytes is the size of the data at which the cluster raises
-                      NOSPACE and takes no more writes. If the volume is too small for it and the log,
-                      the operator lowers it and says so in the condition ConfigValid.
+                      QuotaBackendBytes is the data size at which the cluster raises the NOSPACE alarm and rejects writes. If
+                      the volume cannot hold that much data plus the WAL, the operator lowers the quota and reports this in
+                      the ConfigValid condition.
 
-                      The default is 2Gi. It is less if the volume is small, or with engine Memory the
-                      memory limit; with storage.autoGrow it is a third of the volume. The default grows
-                      with the volume. Members use the new value from their next start. They are restarted
-                      for it only if the old value has raised NOSPACE.
+                      Defaults to 2Gi, or less for a small volume or, with engine Memory, a small memory limit. With
+                      storage.autoGrow, it defaults to a third of the volume. The default grows with the volume. Members pick
+                      up a new value when they restart, and are restarted for it only after a NOSPACE alarm.
                     pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
-                    - messageExpression: '''server.quotaBackendBytes is %s; allowed
-                        is 16Mi or more''.format([self])'
+                    - messageExpression: '''server.quotaBackendBytes is %s; must be
+                        at least 16Mi''.format([self])'
                       rule: quantity(string(self)).compareTo(quantity('16Mi')) >=
                         0
                   snapshotCount:
                     description: |-
-                      SnapshotCount is the number of log entries after which the data are written out and
-                      the log is shortened; 10000 when left out.
+                      SnapshotCount is the number of Raft entries after which the data is flushed and the Raft log is
+                      truncated. Defaults to 10000.
                     format: int64
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''server.snapshotCount is %s; allowed is
-                        100 or more''.format([self])'
+                    - messageExpression: '''server.snapshotCount is %s; must be at
+                        least 100''.format([self])'
                       rule: self >= 100
                 type: object
                 x-kubernetes-validations:
-                - messageExpression: '''server.electionTimeoutMillis is %s; allowed
-                    is at least 5 x heartbeatIntervalMillis, which is %s''.format([has(self.electionTimeoutMillis)
+                - messageExpression: '''server.electionTimeoutMillis is %s; must be
+                    at least 5 x heartbeatIntervalMillis, which is %s''.format([has(self.electionTimeoutMillis)
                     ? self.electionTimeoutMillis : 1000, has(self.heartbeatIntervalMillis)
                     ? self.heartbeatIntervalMillis : 100])'
                   rule: '(has(self.electionTimeoutMillis) ? self.electionTimeoutMillis
                     : 1000) >= 5 * (has(self.heartbeatIntervalMillis) ? self.heartbeatIntervalMillis
                     : 100)'
               storage:
-                description: Storage is the volume of each member. Both engines need
-                  one.
+                description: Storage configures each member's volume. Both engines
+                  require one.
                 properties:
                   autoGrow:
-                    description: AutoGrow lets full volumes grow beyond size; left
-                      out, they do not.
+                    description: AutoGrow expands full volumes beyond size automatically.
+                      Disabled if unset.
                     properties:
                       maxSize:
                         anyOf:
                         - type: integer
                         - type: string
                         description: |-
-                          MaxSize is the size up to which the volumes grow, by half of their size at a time.
-                          They grow when a full volume has stopped a member. Unless server.quotaBackendBytes
-                          is set, they also grow when the data have reached the quota and no space can be
-                          freed.
+                          MaxSize is the limit for automatic expansion. Volumes grow by 50% at a time, when a member has stopped
+                          because its volume is full. Unless server.quotaBackendBytes is set, they also grow when the quota is
+                          reached and no space can be reclaimed.
                         pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                         x-kubernetes-int-or-string: true
                     required:
@@ -2600,21 +2553,18 @@ spec:
                     anyOf:
                     - type: integer
                     - type: string
-                    description: |-
-                      Size of each volume. It can be raised if the storage class allows expansion, but
-                      not lowered.
+                    description: Size of each volume. It can be increased if the storage
+                      class allows expansion, but not decreased.
                     pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
-                    - messageExpression: '''storage.size is %s; allowed is 256Mi or
-                        more''.format([self])'
+                    - messageExpression: '''storage.size is %s; must be at least 256Mi''.format([self])'
                       rule: quantity(string(self)).compareTo(quantity('256Mi')) >=
                         0
                   storageClassName:
                     description: |-
-                      StorageClassName of the volumes; Kubernetes' default class when left out. After a
-                      change, the members are replaced one at a time by members on the new class, which
-                      needs at least three.
+                      StorageClassName of the volumes. Defaults to the default StorageClass. Changing it replaces the members
+                      one at a time, which requires at least three.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -2624,46 +2574,43 @@ spec:
                 x-kubernetes-validations:
                 - fieldPath: .size
                   messageExpression: '''storage.size is %s and cannot shrink to %s;
-                    allowed is the same size or more''.format([oldSelf.size, self.size])'
+                    it can only be increased''.format([oldSelf.size, self.size])'
                   rule: quantity(string(self.size)).compareTo(quantity(string(oldSelf.size)))
                     >= 0
                 - fieldPath: .storageClassName
                   messageExpression: '''storage.storageClassName is %s and cannot
-                    become unset; name the class to move to''.format([has(oldSelf.storageClassName)
+                    be unset; specify the class to migrate to''.format([has(oldSelf.storageClassName)
                     ? oldSelf.storageClassName : ''unset''])'
                   rule: has(self.storageClassName) || !has(oldSelf.storageClassName)
                 - fieldPath: .autoGrow
-                  messageExpression: '''storage.autoGrow.maxSize is %s; allowed is
-                    storage.size, which is %s, or more''.format([self.autoGrow.maxSize,
+                  messageExpression: '''storage.autoGrow.maxSize is %s; must be at
+                    least storage.size, which is %s''.format([self.autoGrow.maxSize,
                     self.size])'
                   rule: '!has(self.autoGrow) || quantity(string(self.autoGrow.maxSize)).compareTo(quantity(string(self.size)))
                     >= 0'
               tls:
-                description: |-
-                  TLS encrypts the connections of clients and between members; left out, nothing is
-                  encrypted.
+                description: TLS configures encryption of client and peer connections.
+                  If unset, nothing is encrypted.
                 properties:
                   client:
-                    description: Client is about connections of clients; left out,
-                      they are not encrypted.
+                    description: Client configures TLS for client connections. If
+                      unset, they are not encrypted.
                     properties:
                       clientCertificates:
                         description: |-
-                          ClientCertificates says whether clients have to show a certificate that the source's
-                          authority has signed: Ignored, the default, or Required. Clients without TLS, which
-                          mode Permissive accepts, need none. If members check users, a client without a
-                          password acts as the user whose name is its certificate's common name. With the name
-                          root, it may do everything.
+                          ClientCertificates determines whether clients must present a certificate signed by the source's CA:
+                          Ignored (default) or Required. It does not apply to plaintext clients in mode Permissive. With
+                          authentication enabled, a client without a password is authenticated as its certificate's common name;
+                          the name root has full access.
                         enum:
                         - Ignored
                         - Required
                         type: string
                       mode:
                         description: |-
-                          Mode Disabled accepts only connections without TLS, Required only those with TLS,
-                          Permissive both. It can be changed at any time: between Disabled and Required, the
-                          members go through Permissive by themselves. To avoid errors, set Permissive first,
-                          then change all clients, and only then set the final mode.
+                          Mode is Disabled (plaintext only), Required (TLS only) or Permissive (both). It can be changed at any
+                          time; members pass through Permissive automatically. To avoid client errors, set Permissive first, then
+                          migrate all clients, and only then set the final mode.
                         enum:
                         - Disabled
                         - Permissive
@@ -2671,9 +2618,8 @@ spec:
                         type: string
                       operatorSecretRef:
                         description: |-
-                          OperatorSecretRef is a Secret with the certificate that the operator shows to
-                          members, as tls.crt and tls.key. It is only for a source with secretRef, which
-                          needs it if clientCertificates is Required.
+                          OperatorSecretRef references a Secret with the operator's client certificate (tls.crt and tls.key).
+                          Allowed only with source.secretRef, and then required if clientCertificates is Required.
                         properties:
                           name:
                             description: Name of the Secret.
@@ -2684,27 +2630,26 @@ spec:
                         - name
                         type: object
                       source:
-                        description: Source of the members' certificate. Only mode
-                          Disabled needs none.
+                        description: Source of the members' certificate. Required
+                          unless mode is Disabled.
                         properties:
                           certManager:
                             description: |-
-                              CertManager lets cert-manager issue the certificates. The operator makes the
-                              Certificate objects with the right names.
+                              CertManager uses cert-manager to issue the certificates. The operator creates the Certificates with the
+                              required DNS names.
                             properties:
                               issuerRef:
-                                description: |-
-                                  CertManagerIssuer is an issuer of cert-manager. It has to write its authority to
-                                  the Secret's ca.crt.
+                                description: CertManagerIssuer is a cert-manager issuer.
+                                  It must write its CA to the Secret's ca.crt.
                                 properties:
                                   group:
-                                    description: Group of that kind; cert-manager.io
-                                      when left out.
+                                    description: Group of the issuer. Defaults to
+                                      cert-manager.io.
                                     maxLength: 253
                                     type: string
                                   kind:
-                                    description: Kind of the issuer, such as ClusterIssuer;
-                                      Issuer when left out.
+                                    description: Kind of the issuer, such as ClusterIssuer.
+                                      Defaults to Issuer.
                                     maxLength: 63
                                     type: string
                                   name:
@@ -2720,8 +2665,8 @@ spec:
                             type: object
                           secretRef:
                             description: |-
-                              SecretRef is a Secret with tls.crt, tls.key and ca.crt that you keep up to date,
-                              for example with cert-manager.
+                              SecretRef references a Secret with tls.crt, tls.key and ca.crt that you renew, for example with
+                              cert-manager.
                             properties:
                               name:
                                 description: Name of the Secret.
@@ -2732,14 +2677,13 @@ spec:
                             - name
                             type: object
                           selfSigned:
-                            description: |-
-                              SelfSigned lets the operator make an authority for this cluster, and issue and
-                              renew the certificates.
+                            description: SelfSigned makes the operator generate a
+                              CA for this cluster, and issue and renew the certificates.
                             type: object
                         type: object
                         x-kubernetes-validations:
-                        - message: a source is to have exactly one of selfSigned,
-                            secretRef and certManager
+                        - message: source must have exactly one of selfSigned, secretRef
+                            and certManager
                           rule: '[has(self.selfSigned), has(self.secretRef), has(self.certManager)].filter(x,
                             x).size() == 1'
                     required:
@@ -2747,30 +2691,29 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - messageExpression: '''tls.client.mode is %s but tls.client.source
-                        is not set; allowed is one of selfSigned, secretRef and certManager''.format([self.mode])'
+                        is not set; set one of selfSigned, secretRef and certManager''.format([self.mode])'
                       rule: self.mode == 'Disabled' || has(self.source)
                     - message: tls.client.operatorSecretRef is set but tls.client.source.secretRef
-                        is not; with another source the operator sees to its own certificate
+                        is not; with another source the operator provides its own
+                        certificate
                       rule: '!has(self.operatorSecretRef) || has(self.source) && has(self.source.secretRef)'
                     - message: tls.client.clientCertificates is Required with source.secretRef
                         but tls.client.operatorSecretRef is not set; the operator
-                        is a client too and needs a certificate that source.secretRef's
-                        ca.crt vouches for
+                        is a client too and needs a certificate signed by the ca.crt
+                        of source.secretRef
                       rule: '!has(self.clientCertificates) || self.clientCertificates
                         != ''Required'' || !has(self.source) || !has(self.source.secretRef)
                         || has(self.operatorSecretRef)'
                   peer:
                     description: |-
-                      Peer is about connections between members, on which both sides show a certificate;
-                      left out, they are not encrypted. Every pod that reaches port 2380 can then act as a
-                      member, even with spec.auth, unless spec.networkPolicy keeps it away.
+                      Peer configures mutual TLS between members. If unset, peer connections are not encrypted, and any pod
+                      that can reach port 2380 can act as a member, even with spec.auth, unless spec.networkPolicy blocks it.
                     properties:
                       mode:
                         description: |-
-                          Mode Disabled accepts only connections without TLS, Required only those with TLS,
-                          Permissive both. It can be changed at any time: between Disabled and Required, the
-                          members go through Permissive by themselves. Only Required asks everybody for a
-                          certificate.
+                          Mode is Disabled (plaintext only), Required (TLS only) or Permissive (both). It can be changed at any
+                          time; members pass through Permissive automatically. Only Required demands a certificate from every
+                          peer.
                         enum:
                         - Disabled
                         - Permissive
@@ -2778,28 +2721,26 @@ spec:
                         type: string
                       source:
                         description: |-
-                          Source of the members' certificate. Anybody with a certificate of the same authority
-                          can act as a member. So use an authority that signs nothing else, and another one
-                          for clients. Only mode Disabled needs none.
+                          Source of the members' certificate. Anyone with a certificate from the same CA can act as a member, so
+                          use a dedicated CA that is separate from the client CA. Required unless mode is Disabled.
                         properties:
                           certManager:
                             description: |-
-                              CertManager lets cert-manager issue the certificates. The operator makes the
-                              Certificate objects with the right names.
+                              CertManager uses cert-manager to issue the certificates. The operator creates the Certificates with the
+                              required DNS names.
                             properties:
                               issuerRef:
-                                description: |-
-                                  CertManagerIssuer is an issuer of cert-manager. It has to write its authority to
-                                  the Secret's ca.crt.
+                                description: CertManagerIssuer is a cert-manager issuer.
+                                  It must write its CA to the Secret's ca.crt.
                                 properties:
                                   group:
-                                    description: Group of that kind; cert-manager.io
-                                      when left out.
+                                    description: Group of the issuer. Defaults to
+                                      cert-manager.io.
                                     maxLength: 253
                                     type: string
                                   kind:
-                                    description: Kind of the issuer, such as ClusterIssuer;
-                                      Issuer when left out.
+                                    description: Kind of the issuer, such as ClusterIssuer.
+                                      Defaults to Issuer.
                                     maxLength: 63
                                     type: string
                                   name:
@@ -2815,8 +2756,8 @@ spec:
                             type: object
                           secretRef:
                             description: |-
-                              SecretRef is a Secret with tls.crt, tls.key and ca.crt that you keep up to date,
-                              for example with cert-manager.
+                              SecretRef references a Secret with tls.crt, tls.key and ca.crt that you renew, for example with
+                              cert-manager.
                             properties:
                               name:
                                 description: Name of the Secret.
@@ -2827,14 +2768,13 @@ spec:
                             - name
                             type: object
                           selfSigned:
-                            description: |-
-                              SelfSigned lets the operator make an authority for this cluster, and issue and
-                              renew the certificates.
+                            description: SelfSigned makes the operator generate a
+                              CA for this cluster, and issue and renew the certificates.
                             type: object
                         type: object
                         x-kubernetes-validations:
-                        - message: a source is to have exactly one of selfSigned,
-                            secretRef and certManager
+                        - message: source must have exactly one of selfSigned, secretRef
+                            and certManager
                           rule: '[has(self.selfSigned), has(self.secretRef), has(self.certManager)].filter(x,
                             x).size() == 1'
                     required:
@@ -2842,96 +2782,91 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - messageExpression: '''tls.peer.mode is %s but tls.peer.source
-                        is not set; allowed is one of selfSigned, secretRef and certManager''.format([self.mode])'
+                        is not set; set one of selfSigned, secretRef and certManager''.format([self.mode])'
                       rule: self.mode == 'Disabled' || has(self.source)
                 type: object
               update:
-                description: Update says how a change reaches the running members.
+                description: Update configures how changes are rolled out to members.
                 properties:
                   finishUpgrade:
                     description: |-
-                      FinishUpgrade is the version whose upgrade the operator finishes once all members run it,
-                      as in status.version. The cluster then uses that version's features, and cannot be rolled
-                      back. The field has no effect on any other version, so it can stay in the manifest: the next
-                      upgrade can be rolled back until you change it.
+                      FinishUpgrade finalizes the upgrade to this version, as shown in status.version, once all members run
+                      it. The cluster then uses that version's features and cannot be rolled back. The field has no effect on
+                      other versions, so it can stay in the manifest: the next upgrade can be rolled back until you change
+                      it.
                     maxLength: 128
                     type: string
                   minReadySeconds:
                     description: |-
-                      MinReadySeconds is how long a restarted member must have been ready before
-                      the next is restarted; 0 when left out.
+                      MinReadySeconds is how long a restarted member must be ready before the next is restarted. Defaults to
+                      0.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''update.minReadySeconds is %s; allowed
-                        is 0 to 3600''.format([self])'
+                    - messageExpression: '''update.minReadySeconds is %s; must be
+                        between 0 and 3600''.format([self])'
                       rule: self >= 0 && self <= 3600
                   preUpdateBackup:
                     description: |-
-                      PreUpdateBackup makes a backup before the first member is restarted with another
-                      image, and keeps it. If the backup fails, the members keep their image. Members
-                      that do not work are replaced without waiting for it.
+                      PreUpdateBackup takes and retains a backup before any member is restarted with a new image. If the
+                      backup fails, the update is blocked. Broken members are replaced without waiting for it.
                     properties:
                       activeDeadlineSeconds:
                         description: |-
-                          ActiveDeadlineSeconds is how long the backup may take, counted from its creation;
-                          3600 when left out. After that it fails.
+                          ActiveDeadlineSeconds is the time from creation after which an unfinished backup fails. Defaults to
+                          3600.
                         format: int64
                         type: integer
                         x-kubernetes-validations:
-                        - messageExpression: '''activeDeadlineSeconds is %s; allowed
-                            is 10 to 604800''.format([self])'
+                        - messageExpression: '''activeDeadlineSeconds is %s; must
+                            be between 10 and 604800''.format([self])'
                           rule: self >= 10 && self <= 604800
                       backoffLimit:
-                        description: |-
-                          BackoffLimit is how often the backup is tried again after a failure that may pass;
-                          3 when left out.
+                        description: BackoffLimit is the number of retries after transient
+                          failures. Defaults to 3.
                         format: int32
                         type: integer
                         x-kubernetes-validations:
-                        - messageExpression: '''backoffLimit is %s; allowed is 0 to
-                            20''.format([self])'
+                        - messageExpression: '''backoffLimit is %s; must be between
+                            0 and 20''.format([self])'
                           rule: self >= 0 && self <= 20
                       compression:
-                        description: Compression of the stored backup; Zstd when left
-                          out.
+                        description: Compression of the artifact. Defaults to Zstd.
                         enum:
                         - Zstd
                         - None
                         type: string
                       destination:
                         description: |-
-                          BackupDestination is where backups are stored: in a volume or in a bucket of an
-                          S3-compatible store. Each backup gets its own folder there,
-                          NAMESPACE/CLUSTER/BACKUP/ID, so that several clusters can use one destination. For the
-                          backup of a keyspace alone, the name of the MetaStoreKeyspace takes the place of CLUSTER.
+                          BackupDestination is where backups are stored: a PVC or an S3-compatible bucket. Each backup has its own
+                          directory, NAMESPACE/CLUSTER/BACKUP/ID, so clusters can share a destination. For a keyspace backup, the
+                          name of the MetaStoreKeyspace replaces CLUSTER.
                         properties:
                           objectStore:
-                            description: ObjectStore stores backups in a bucket of
-                              an S3-compatible store.
+                            description: ObjectStore stores backups in an S3-compatible
+                              bucket.
                             properties:
                               addressingStyle:
                                 description: |-
-                                  AddressingStyle is where requests name the bucket: Path in the URL's path, Virtual in the
-                                  host name. Auto, the default, chooses by the endpoint.
+                                  AddressingStyle selects path-style (Path) or virtual-hosted-style (Virtual) requests. Auto (default)
+                                  chooses based on the endpoint.
                                 enum:
                                 - Auto
                                 - Path
                                 - Virtual
                                 type: string
                               bucket:
-                                description: Bucket is the name of the bucket. It
-                                  has to exist.
+                                description: Bucket is the name of an existing bucket.
                                 maxLength: 63
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''bucket is %s; allowed are
-                                    3 to 63 lower-case letters, digits, dots and dashes''.format([self])'
+                                - messageExpression: '''bucket is %s; must be 3 to
+                                    63 lower-case letters, digits, dots and dashes''.format([self])'
                                   rule: self.matches('^[a-z0-9][a-z0-9.-]+[a-z0-9]$')
                               caSecretRef:
                                 description: |-
-                                  CASecretRef is a Secret whose ca.crt has the authority that signed the store's
-                                  certificate; left out, the public authorities are trusted.
+                                  CASecretRef references a Secret whose ca.crt verifies the object store's certificate. Defaults to the
+                                  public CAs.
                                 properties:
                                   name:
                                     description: Name of the Secret.
@@ -2943,9 +2878,8 @@ spec:
                                 type: object
                               credentialsSecretRef:
                                 description: |-
-                                  CredentialsSecretRef is a Secret with the keys access-key-id and secret-access-key.
-                                  Temporary credentials have a session-token, too. Left out, the role of the service
-                                  account is used.
+                                  CredentialsSecretRef references a Secret with the keys access-key-id, secret-access-key and, for
+                                  temporary credentials, session-token. If unset, the service account's role is used.
                                 properties:
                                   name:
                                     description: Name of the Secret.
@@ -2956,63 +2890,61 @@ spec:
                                 - name
                                 type: object
                               endpoint:
-                                description: Endpoint is the URL of the store.
+                                description: Endpoint is the URL of the object store.
                                 maxLength: 512
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''endpoint is %s; allowed is
-                                    a URL such as https://s3.example.org or http://minio.storage.svc:9000''.format([self])'
+                                - messageExpression: '''endpoint is %s; must be a
+                                    URL such as https://s3.example.org or http://minio.storage.svc:9000''.format([self])'
                                   rule: self.matches('^https?://[A-Za-z0-9.-]+(:[0-9]+)?/?$')
                               kmsKeyID:
                                 description: KMSKeyID is the ID, alias or ARN of the
-                                  key for aws:kms. Left out, the store chooses the
-                                  key.
+                                  key for aws:kms. If unset, the object store chooses.
                                 maxLength: 2048
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''kmsKeyID is %s; allowed is
-                                    the ID, alias or ARN of a key, such as alias/backups''.format([self])'
+                                - messageExpression: '''kmsKeyID is %s; must be the
+                                    ID, alias or ARN of a key, such as alias/backups''.format([self])'
                                   rule: self.matches('^[A-Za-z0-9:/_.@+=-]+$')
                               prefix:
-                                description: |-
-                                  Prefix is the folder in the bucket that backups go into; the top of the bucket
-                                  when left out.
+                                description: Prefix is the key prefix for backups
+                                  within the bucket. Defaults to none.
                                 maxLength: 256
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''prefix is %s; allowed is a
-                                    relative path of letters, digits, dots, dashes
-                                    and underscores, such as backups/store''.format([self])'
+                                - messageExpression: '''prefix is %s; must be a relative
+                                    path of letters, digits, dots, dashes and underscores,
+                                    such as backups/store''.format([self])'
                                   rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
                                     && !self.matches('(^|/)[.][.]?(/|$)')
                               proxy:
                                 description: |-
-                                  Proxy is the proxy through which Jobs and the archiver reach the store and STS. Connections
-                                  to members never use it.
+                                  Proxy is the proxy through which Jobs and the archiver reach the object store and STS. It is never used
+                                  for members.
                                 properties:
                                   noProxy:
                                     description: |-
-                                      NoProxy is a comma-separated list of hosts, domains and CIDRs that are reached directly.
-                                      Names that end in .svc always are.
+                                      NoProxy is a comma-separated list of hosts, domains and CIDRs that bypass the proxy. Names ending in
+                                      .svc always do.
                                     maxLength: 4096
                                     type: string
                                     x-kubernetes-validations:
-                                    - messageExpression: '''proxy.noProxy is %s; allowed
-                                        is a list such as .example.org,10.0.0.0/8''.format([self])'
+                                    - messageExpression: '''proxy.noProxy is %s; must
+                                        be a list such as .example.org,10.0.0.0/8''.format([self])'
                                       rule: self.matches('^[][A-Za-z0-9.:/*_, -]*$')
                                   url:
                                     description: URL of the proxy, such as http://proxy.example.org:3128.
                                     maxLength: 512
                                     type: string
                                     x-kubernetes-validations:
-                                    - message: proxy.url is not valid; allowed is
-                                        a URL such as http://proxy.example.org:3128,
-                                        and one with credentials belongs in urlSecretRef
+                                    - message: proxy.url is not valid; must be a URL
+                                        such as http://proxy.example.org:3128; use
+                                        urlSecretRef for a URL with credentials
                                       rule: self.matches('^(https?|socks5h?)://([A-Za-z0-9.-]+|[[][0-9A-Fa-f:.]+[]])(:[0-9]+)?/?$')
                                   urlSecretRef:
                                     description: |-
-                                      URLSecretRef is a Secret whose key proxy-url has the URL, for a proxy that requires
-                                      credentials: http://USER:PASSWORD@HOST:PORT.
+                                      URLSecretRef references a Secret with the URL under the key proxy-url, for a proxy with credentials:
+                                      http://USER:PASSWORD@HOST:PORT.
                                     properties:
                                       name:
                                         description: Name of the Secret.
@@ -3024,33 +2956,32 @@ spec:
                                     type: object
                                 type: object
                                 x-kubernetes-validations:
-                                - messageExpression: '''proxy has %s; allowed is exactly
+                                - messageExpression: '''proxy has %s; must have exactly
                                     one of url and urlSecretRef''.format([has(self.url)
                                     ? ''url and urlSecretRef'' : ''neither''])'
                                   rule: has(self.url) != has(self.urlSecretRef)
                               region:
-                                description: Region of the bucket; left out, the store
-                                  is asked for it.
+                                description: Region of the bucket. Detected automatically
+                                  if unset.
                                 maxLength: 63
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''region is %s; allowed are
-                                    letters, digits and dashes, such as eu-central-1''.format([self])'
+                                - messageExpression: '''region is %s; must consist
+                                    of letters, digits and dashes, such as eu-central-1''.format([self])'
                                   rule: self.matches('^[A-Za-z0-9-]*$')
                               serverSideEncryption:
                                 description: |-
-                                  ServerSideEncryption asks the store to encrypt uploaded objects: AES256 is SSE-S3, and
-                                  aws:kms is SSE-KMS. Left out, the bucket's default applies.
+                                  ServerSideEncryption makes the object store encrypt uploads: AES256 for SSE-S3, or aws:kms for SSE-KMS.
+                                  Defaults to the bucket's setting.
                                 enum:
                                 - AES256
                                 - aws:kms
                                 type: string
                               serviceAccountName:
                                 description: |-
-                                  ServiceAccountName is the service account of the pods that use the bucket. On
-                                  Amazon's EKS, it can have a role with access to the bucket. Left out, it is the
-                                  service account of the cluster's podTemplate, or the namespace's default one for the
-                                  backup of a keyspace alone.
+                                  ServiceAccountName is the service account of the pods that access the bucket. On Amazon EKS, it can
+                                  have an IAM role for the bucket. Defaults to the one in the cluster's podTemplate, or for a keyspace
+                                  backup to the namespace's default.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -3060,16 +2991,16 @@ spec:
                             type: object
                             x-kubernetes-validations:
                             - message: an object store has neither credentialsSecretRef
-                                nor serviceAccountName; one of them is needed
+                                nor serviceAccountName; one of them is required
                               rule: has(self.credentialsSecretRef) || has(self.serviceAccountName)
                             - fieldPath: .kmsKeyID
-                              message: kmsKeyID is set; it is allowed with serverSideEncryption
-                                aws:kms only
+                              message: kmsKeyID is set; it requires serverSideEncryption
+                                aws:kms
                               rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption)
                                 && self.serverSideEncryption == ''aws:kms'''
                           pvc:
-                            description: PVC stores backups in a volume of the backup's
-                              own namespace.
+                            description: PVC stores backups on a volume in the backup's
+                              namespace.
                             properties:
                               claimName:
                                 description: ClaimName is the name of the PersistentVolumeClaim.
@@ -3077,7 +3008,7 @@ spec:
                                 minLength: 1
                                 type: string
                               create:
-                                description: Create makes the claim if it does not
+                                description: Create creates the PVC if it does not
                                   exist. The operator never deletes it.
                                 properties:
                                   size:
@@ -3088,13 +3019,13 @@ spec:
                                     pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                                     x-kubernetes-int-or-string: true
                                     x-kubernetes-validations:
-                                    - messageExpression: '''create.size is %s; allowed
-                                        is 1Mi or more''.format([self])'
+                                    - messageExpression: '''create.size is %s; must
+                                        be at least 1Mi''.format([self])'
                                       rule: quantity(string(self)).compareTo(quantity('1Mi'))
                                         >= 0
                                   storageClassName:
-                                    description: StorageClassName of the volume; left
-                                      out, Kubernetes' default class.
+                                    description: StorageClassName of the volume. Defaults
+                                      to the default StorageClass.
                                     maxLength: 253
                                     minLength: 1
                                     type: string
@@ -3102,15 +3033,14 @@ spec:
                                 - size
                                 type: object
                               subPath:
-                                description: |-
-                                  SubPath is the folder in the volume that backups go into; the top of the volume
-                                  when left out.
+                                description: SubPath is the directory for backups
+                                  within the volume. Defaults to the root.
                                 maxLength: 256
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''subPath is %s; allowed is
-                                    a relative path of letters, digits, dots, dashes
-                                    and underscores, such as backups/store''.format([self])'
+                                - messageExpression: '''subPath is %s; must be a relative
+                                    path of letters, digits, dots, dashes and underscores,
+                                    such as backups/store''.format([self])'
                                   rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
                                     && !self.matches('(^|/)[.][.]?(/|$)')
                             required:
@@ -3118,19 +3048,17 @@ spec:
                             type: object
                         type: object
                         x-kubernetes-validations:
-                        - messageExpression: '''a destination has %s; allowed is exactly
+                        - messageExpression: '''a destination has %s; must have exactly
                             one of pvc and objectStore''.format([has(self.pvc) ? ''pvc
                             and objectStore'' : ''neither''])'
                           rule: has(self.pvc) != has(self.objectStore)
                       encryption:
-                        description: Encryption of the stored backup; none when left
-                          out.
+                        description: Encryption of the artifact. Defaults to none.
                         properties:
                           secretRef:
                             description: |-
-                              SecretRef is a Secret with age keys. Making a backup needs the key recipients,
-                              with one age recipient a line. Reading it needs the key identity: for restores,
-                              and for backups with verify RestoreTest.
+                              SecretRef references a Secret with age keys. Backups need the key recipients, with one age recipient
+                              per line. Restores, and backups with verify RestoreTest, need the key identity.
                             properties:
                               name:
                                 description: Name of the Secret.
@@ -3144,9 +3072,8 @@ spec:
                         - secretRef
                         type: object
                       resources:
-                        description: |-
-                          Resources are the requests and limits of the container that makes the backup; none
-                          when left out.
+                        description: Resources are the requests and limits of the
+                          backup container. Defaults to none.
                         properties:
                           limits:
                             additionalProperties:
@@ -3155,8 +3082,8 @@ spec:
                               - type: string
                               pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                               x-kubernetes-int-or-string: true
-                            description: Limits are the most that the container may
-                              use.
+                            description: Limits are the maximum resources that the
+                              container may use.
                             maxProperties: 16
                             type: object
                           requests:
@@ -3166,37 +3093,37 @@ spec:
                               - type: string
                               pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                               x-kubernetes-int-or-string: true
-                            description: Requests are what Kubernetes reserves for
-                              the container.
+                            description: Requests are the resources reserved for the
+                              container.
                             maxProperties: 16
                             type: object
                         type: object
                         x-kubernetes-validations:
                         - fieldPath: .requests
-                          messageExpression: '''resources.requests.memory is %s; allowed
-                            is at most resources.limits.memory, which is %s''.format([self.requests[''memory''],
+                          messageExpression: '''resources.requests.memory is %s; must
+                            be at most resources.limits.memory, which is %s''.format([self.requests[''memory''],
                             self.limits[''memory'']])'
                           rule: '!has(self.limits) || !has(self.requests) || !(''memory''
                             in self.limits) || !(''memory'' in self.requests) || quantity(string(self.requests[''memory''])).compareTo(quantity(string(self.limits[''memory''])))
                             <= 0'
                         - fieldPath: .requests
-                          messageExpression: '''resources.requests.cpu is %s; allowed
-                            is at most resources.limits.cpu, which is %s''.format([self.requests[''cpu''],
+                          messageExpression: '''resources.requests.cpu is %s; must
+                            be at most resources.limits.cpu, which is %s''.format([self.requests[''cpu''],
                             self.limits[''cpu'']])'
                           rule: '!has(self.limits) || !has(self.requests) || !(''cpu''
                             in self.limits) || !(''cpu'' in self.requests) || quantity(string(self.requests[''cpu''])).compareTo(quantity(string(self.limits[''cpu''])))
                             <= 0'
                         - fieldPath: .limits
-                          messageExpression: '''resources.limits.memory is %s; allowed
-                            is 128Mi or more''.format([self.limits[''memory'']])'
+                          messageExpression: '''resources.limits.memory is %s; must
+                            be at least 128Mi''.format([self.limits[''memory'']])'
                           rule: '!has(self.limits) || !(''memory'' in self.limits)
                             || quantity(string(self.limits[''memory''])).compareTo(quantity(''128Mi''))
                             >= 0'
                       verify:
                         description: |-
-                          Verify says how the backup is checked before it counts as complete. Checksum, the
-                          default, reads what was stored once more and compares checksums. RestoreTest also
-                          starts a temporary server from it and compares hashes.
+                          Verify is how the backup is verified before it is marked complete. Checksum (default) reads the
+                          artifact back and compares checksums. RestoreTest also starts a temporary server from it and compares
+                          hashes.
                         enum:
                         - Checksum
                         - RestoreTest
@@ -3206,9 +3133,9 @@ spec:
                     type: object
                   strategy:
                     description: |-
-                      Strategy says who restarts the members after a change. RollingUpdate, the default,
-                      restarts one after the other, the leader last. OnDelete waits until you delete
-                      their pods. Either way, an outdated pod that does not work is replaced at once.
+                      Strategy determines how members are restarted after a change. RollingUpdate (default) restarts one at a
+                      time, the leader last. OnDelete waits for you to delete the pods. Either way, a broken outdated pod is
+                      replaced immediately.
                     enum:
                     - RollingUpdate
                     - OnDelete
@@ -3216,15 +3143,15 @@ spec:
                 type: object
               version:
                 description: |-
-                  Version of the server; it is the tag of the image. It can be changed by one minor version
-                  at a time, and back until the upgrade is finished. Left out, the cluster keeps the version
-                  that it began with, even if a later operator has another default. If you remove it, the
-                  members keep their version if all of them run it, or else return to the previous version.
+                  Version is the server version, used as the image tag. It can change by one minor version at a time, and
+                  be rolled back until the upgrade is finished. If unset, the cluster keeps its initial version even if
+                  the operator's default changes. If you remove the field, members keep the version if all of them run
+                  it, and otherwise return to the previous one.
                 maxLength: 128
                 type: string
                 x-kubernetes-validations:
-                - messageExpression: '''version is %s; allowed is a version such as
-                    1.2.3 or v1.2.3-rc.1''.format([self])'
+                - messageExpression: '''version is %s; must be a version such as 1.2.3
+                    or v1.2.3-rc.1''.format([self])'
                   rule: self.matches('^v?[0-9]+[.][0-9]+[.][0-9]+([-.][0-9A-Za-z.-]+)?$')
             required:
             - replicas
@@ -3236,53 +3163,50 @@ spec:
                 only with engine RocksDB''.format([self.engine])'
               rule: '!has(self.rocksdb) || self.engine == ''RocksDB'''
             - fieldPath: .version
-              messageExpression: '''image is %s and version is %s; with a version
-                the image has to come without tag and digest, with a tag or digest
-                there is no version''.format([self.image, self.version])'
+              messageExpression: '''image is %s and version is %s; version cannot
+                be set if the image has a tag or digest''.format([self.image, self.version])'
               rule: '!has(self.image) || !has(self.version) || !self.image.matches(''(:[^/]+|@[^/]+)$'')'
             - fieldPath: .server
-              messageExpression: '''server.quotaBackendBytes is %s; allowed is at
-                most storage.size, which is %s''.format([self.server.quotaBackendBytes,
+              messageExpression: '''server.quotaBackendBytes is %s; must be at most
+                storage.size, which is %s''.format([self.server.quotaBackendBytes,
                 self.storage.size])'
               rule: '!has(self.server) || !has(self.server.quotaBackendBytes) || quantity(string(self.server.quotaBackendBytes)).compareTo(quantity(string(self.storage.size)))
                 <= 0'
             - fieldPath: .bootstrap
-              messageExpression: '''bootstrap %s and cannot be changed; how a cluster
-                of %s members began is settled''.format([has(oldSelf.bootstrap) ?
-                ''was set'' : ''was not set'', self.replicas])'
+              messageExpression: '''bootstrap %s and cannot be changed; this cluster
+                of %s members has already been created''.format([has(oldSelf.bootstrap)
+                ? ''was set'' : ''was not set'', self.replicas])'
               rule: has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap)
                 || self.bootstrap == oldSelf.bootstrap)
             - fieldPath: .deletionPolicy
               messageExpression: '''deletionPolicy is %s but deletionBackup is not
-                set; it has to say where the last backup goes''.format([self.deletionPolicy])'
+                set; set it to configure the final backup''.format([self.deletionPolicy])'
               rule: '!has(self.deletionPolicy) || self.deletionPolicy != ''BackupThenDelete''
                 || has(self.deletionBackup)'
           status:
             default:
               observedGeneration: -1
             description: |-
-              Status is what the operator last reported. Until its first report
-              observedGeneration is -1, so that no tool takes the new object for ready.
+              Status is the observed state. observedGeneration is -1 until the first reconcile, so that tools do not
+              consider a new object ready.
             properties:
               alarms:
-                description: Alarms that the cluster has raised.
+                description: Alarms lists the active alarms.
                 items:
-                  description: AlarmStatus is an alarm that the cluster has raised.
+                  description: AlarmStatus is an active alarm.
                   properties:
                     member:
-                      description: Member is the pod of that member; empty if it has
-                        none.
+                      description: Member is the affected member's pod, if it has
+                        one.
                       type: string
                     memberID:
-                      description: |-
-                        MemberID is the member that the alarm names, in hexadecimal; 0 if it names the
-                        whole cluster.
+                      description: MemberID is the hexadecimal ID of the affected
+                        member, or 0 for a cluster-wide alarm.
                       type: string
                     type:
                       description: |-
-                        AlarmType is the kind of an alarm, with etcd's names. NOSPACE: the data have
-                        reached the quota, and puts are refused. CORRUPT: the members' data differ, and
-                        reads and writes are refused.
+                        AlarmType is the type of an etcd alarm. NOSPACE: the data has reached the quota, and puts are rejected.
+                        CORRUPT: the members' data is inconsistent, and reads and writes are rejected.
                       enum:
                       - NOSPACE
                       - CORRUPT
@@ -3295,32 +3219,30 @@ spec:
                 x-kubernetes-list-type: atomic
               architectures:
                 description: |-
-                  Architectures are the architectures of nodes that may run new pods, unless spec.podTemplate
-                  names some; absent if all may.
+                  Architectures lists the node architectures allowed for new pods, unless spec.podTemplate selects some.
+                  If empty, all are allowed.
                 items:
                   type: string
                 type: array
                 x-kubernetes-list-type: atomic
               auth:
-                description: Auth says whether members check users; absent if they
-                  neither do nor should.
+                description: Auth is the state of authentication, if it is enabled
+                  or requested.
                 properties:
                   enabled:
-                    description: Enabled is true while members check users and passwords.
+                    description: Enabled is true if authentication is enabled.
                     type: boolean
                 required:
                 - enabled
                 type: object
               clusterID:
-                description: |-
-                  ClusterID is the ID of the Raft cluster, in hexadecimal. Only a restore in place
-                  changes it.
+                description: ClusterID is the hexadecimal cluster ID. It changes only
+                  with an in-place restore.
                 type: string
               conditions:
                 description: |-
-                  Conditions of the cluster. Ready is True when it serves and is as the spec says;
-                  else its message says why not. Stalled is True while the operator waits for a
-                  person, and its message says for what.
+                  Conditions of the cluster. Ready is True when the cluster is serving and matches its spec. Stalled is
+                  True while it needs manual intervention. Their messages give the details.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -3381,18 +3303,16 @@ spec:
                 x-kubernetes-list-type: map
               defaultImage:
                 description: |-
-                  DefaultImage is what members run while the spec names neither version nor image.
-                  At first it is the operator's default when the cluster began; later, the image of
-                  the last spec.version that all members ran.
+                  DefaultImage is the image used if the spec sets neither version nor image. It starts as the operator's
+                  default, and later is the image of the last spec.version that all members ran.
                 type: string
               effectiveTuning:
-                description: |-
-                  EffectiveTuning are the memory settings that follow from the spec and the
-                  container's limits.
+                description: EffectiveTuning holds the memory settings derived from
+                  the spec and the container's limits.
                 properties:
                   confirmedBy:
-                    description: ConfirmedBy is how many members report that they
-                      run with these settings.
+                    description: ConfirmedBy is the number of members that report
+                      these settings.
                     format: int32
                     type: integer
                   goMemLimitBytes:
@@ -3401,13 +3321,13 @@ spec:
                     format: int64
                     type: integer
                   quotaBackendBytes:
-                    description: QuotaBackendBytes is the size of the data at which
-                      puts are refused.
+                    description: QuotaBackendBytes is the data size at which puts
+                      are rejected.
                     format: int64
                     type: integer
                   rocksdb:
-                    description: RocksDB has the settings in use, as in spec.rocksdb;
-                      absent with engine Memory.
+                    description: RocksDB holds the effective values of spec.rocksdb.
+                      Unset with engine Memory.
                     properties:
                       blockCacheBytes:
                         format: int64
@@ -3464,60 +3384,56 @@ spec:
                 type: object
               featureLevel:
                 description: |-
-                  FeatureLevel is the feature level that the cluster uses. Versions that do not support it
-                  cannot run its members. The condition UpgradeFinished says whether a higher one is available.
+                  FeatureLevel is the cluster's feature level. Members cannot run a version that does not support it. The
+                  UpgradeFinished condition shows whether a higher one is available.
                 format: int32
                 type: integer
               groups:
-                description: |-
-                  Groups says how the load is spread over Raft groups; absent unless spec.keyspaces.maxGroups is 2 or
-                  more.
+                description: Groups is the state of Raft group balancing. It is set
+                  only if spec.keyspaces.maxGroups is 2 or more.
                 properties:
                   count:
-                    description: Count is how many groups there are; 0 while that
-                      is not known.
+                    description: Count is the number of Raft groups, or 0 if unknown.
                     format: int32
                     type: integer
                   lastChange:
-                    description: LastChange is the last group that the operator added,
-                      or the last keyspace that it moved.
+                    description: LastChange describes the last group addition or keyspace
+                      move.
                     type: string
                   lastChangeTime:
-                    description: LastChangeTime is when it did so.
+                    description: LastChangeTime is the time of lastChangeIndex.
                     format: date-time
                     type: string
                   message:
-                    description: Message says the same in one sentence.
+                    description: Message is a human-readable explanation of reason.
                     type: string
                   reason:
-                    description: Reason says in one word whether the groups share
-                      the load, or why the operator waits.
+                    description: Reason is a CamelCase summary of the balancing state.
                     type: string
                 type: object
               image:
                 description: Image is the server image of new pods.
                 type: string
               lastBackup:
-                description: |-
-                  LastBackup is the newest complete backup. It stays here when the MetaStoreBackup
-                  is deleted.
+                description: LastBackup is the latest complete backup, even if its
+                  MetaStoreBackup was deleted.
                 properties:
                   completedAt:
-                    description: CompletedAt is when it became complete.
+                    description: CompletedAt is when the backup completed.
                     format: date-time
                     type: string
                   location:
-                    description: Location is where it is stored.
+                    description: Location is the URL of the artifact.
                     type: string
                   name:
                     description: Name of the MetaStoreBackup.
                     type: string
                   revision:
-                    description: Revision is the newest revision in it.
+                    description: Revision is the latest revision in the backup.
                     format: int64
                     type: integer
                   storedBytes:
-                    description: StoredBytes is its size as it is stored.
+                    description: StoredBytes is the stored size of the backup.
                     format: int64
                     type: integer
                 required:
@@ -3526,29 +3442,30 @@ spec:
                 - revision
                 type: object
               leader:
-                description: Leader is the pod of the leading member.
+                description: Leader is the pod of the Raft leader.
                 type: string
               lostQuorum:
-                description: LostQuorum says what is left of the members while no
-                  quorum serves; absent otherwise.
+                description: LostQuorum summarizes the state of the members. It is
+                  set only while there is no quorum.
                 properties:
                   lost:
-                    description: Lost is how many of them have lost their data for
-                      certain.
+                    description: Lost is the number of members known to have lost
+                      their data.
                     format: int32
                     type: integer
                   members:
-                    description: Members is how many members the cluster had.
+                    description: Members is the number of members that the cluster
+                      had.
                     format: int32
                     type: integer
                   silent:
-                    description: Silent is how many others do not answer. They may
-                      still have their data.
+                    description: Silent is the number of other unresponsive members.
+                      They may still have their data.
                     format: int32
                     type: integer
                   survivor:
-                    description: Survivor is the member that a recovery would begin
-                      anew from; empty if none could begin.
+                    description: Survivor is the member that a recovery would force
+                      a new cluster from, if there is one.
                     type: string
                 required:
                 - lost
@@ -3558,11 +3475,11 @@ spec:
               members:
                 description: Members has an entry for each member and each pod.
                 items:
-                  description: MemberStatus is one member as the operator saw it.
+                  description: MemberStatus is the observed state of one member.
                   properties:
                     appliedIndex:
-                      description: AppliedIndex is the last Raft entry that the member
-                        has applied.
+                      description: AppliedIndex is the index of the member's last
+                        applied Raft entry.
                       format: int64
                       type: integer
                     dbSizeBytes:
@@ -3571,34 +3488,32 @@ spec:
                       type: integer
                     health:
                       description: |-
-                        Health is True if the member answers and its pod is ready, and Unknown if the
-                        operator cannot ask the member.
+                        Health is True if the member responds and its pod is ready, and Unknown if the operator cannot reach
+                        it.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     id:
-                      description: ID of the member in the Raft cluster, in hexadecimal.
+                      description: ID is the hexadecimal member ID.
                       type: string
                     lag:
-                      description: |-
-                        Lag is how many entries the member is behind the highest index that any member has
-                        reported.
+                      description: Lag is the number of entries that the member is
+                        behind the highest reported commit index.
                       format: int64
                       type: integer
                     name:
                       description: Name of the member, which is the name of its pod.
                       type: string
                     node:
-                      description: Node is the node of that pod.
+                      description: Node is the node that runs the pod.
                       type: string
                     pod:
-                      description: Pod is the pod that runs the member now; empty
-                        while there is none.
+                      description: Pod is the member's pod, if it exists.
                       type: string
                     ready:
-                      description: Ready says whether that pod is ready.
+                      description: Ready is true if the pod is ready.
                       type: boolean
                     revision:
                       description: Revision of the pod's template, as in the pod's
@@ -3629,27 +3544,26 @@ spec:
                 format: int64
                 type: integer
               operation:
-                description: Operation is what the operator is doing; absent when
-                  nothing is left to do.
+                description: Operation is the operation in progress, if any.
                 properties:
                   deadline:
-                    description: Deadline of a wait. After it the condition Stalled
-                      becomes True.
+                    description: Deadline is when a wait times out and Stalled becomes
+                      True.
                     format: date-time
                     type: string
                   member:
-                    description: Member is the pod that the present step is about.
+                    description: Member is the pod that the current step concerns.
                     type: string
                   reason:
-                    description: Reason says in one sentence why the step is taken,
-                      or what the operator waits for.
+                    description: Reason explains the current step, or what the operator
+                      is waiting for.
                     type: string
                   startedAt:
-                    description: StartedAt is when the step or the wait began.
+                    description: StartedAt is when the step or wait started.
                     format: date-time
                     type: string
                   step:
-                    description: Step is the present step, in one word.
+                    description: Step is the CamelCase name of the current step.
                     type: string
                   type:
                     description: |-
@@ -3664,40 +3578,39 @@ spec:
                 format: int32
                 type: integer
               recovery:
-                description: Recovery describes the last recovery from a lost quorum.
+                description: Recovery describes the last recovery from quorum loss.
                 properties:
                   allowedBy:
-                    description: 'AllowedBy says what allowed the recovery: Annotation
+                    description: 'AllowedBy is what approved the recovery: Annotation
                       or Spec.'
                     type: string
                   candidates:
                     description: |-
-                      Candidates is what was known of each member when the survivor was chosen:
-                      the one whose log ends with the highest term, then index, is the best.
+                      Candidates is the state of each member when the survivor was chosen. The member whose Raft log ends
+                      with the highest term, then index, wins.
                     items:
                       description: RecoveryCandidate is one member of a cluster that
                         has lost its quorum.
                       properties:
                         answers:
-                          description: Answers is false if the member could not be
-                            asked.
+                          description: Answers is true if the member responded.
                           type: boolean
                         committedIndex:
-                          description: CommittedIndex is the highest entry that the
-                            member knew to be committed.
+                          description: CommittedIndex is the member's commit index.
                           format: int64
                           type: integer
                         finding:
-                          description: Finding is why the member is lost for certain;
-                            empty if it may come back.
+                          description: Finding is why the member is permanently lost,
+                            or empty if it may come back.
                           type: string
                         logIndex:
-                          description: LogIndex is the index of that entry.
+                          description: LogIndex is the index of the member's last
+                            Raft log entry.
                           format: int64
                           type: integer
                         logTerm:
-                          description: LogTerm is the term of the last entry in the
-                            member's log.
+                          description: LogTerm is the term of the member's last Raft
+                            log entry.
                           format: int64
                           type: integer
                         member:
@@ -3716,12 +3629,12 @@ spec:
                     format: date-time
                     type: string
                   survivor:
-                    description: Survivor is the member that the cluster was started
-                      anew from.
+                    description: Survivor is the member that the new cluster was forced
+                      from.
                     type: string
                   word:
-                    description: Word identifies this recovery in the survivor's settings
-                      and data.
+                    description: Word is the ID of this recovery in the survivor's
+                      configuration and data.
                     type: string
                 required:
                 - allowedBy
@@ -3734,22 +3647,22 @@ spec:
                 format: int32
                 type: integer
               revision:
-                description: Revision is the newest revision of the keys that a member
+                description: Revision is the highest key-value revision that a member
                   has reported.
                 format: int64
                 type: integer
               selector:
-                description: Selector is the label selector of the member pods, which
-                  autoscalers need.
+                description: Selector is the label selector of the member pods, for
+                  autoscalers.
                 type: string
               tls:
-                description: TLS has the modes and certificates in use; absent without
+                description: TLS holds the modes and certificates in use. Unset without
                   TLS.
                 properties:
                   administrators:
                     description: |-
-                      Administrators says that a client's certificate gives no right to manage keyspaces: that takes the
-                      certificate admin.crt in the Secret of the members, or a user with the role root.
+                      Administrators is true if managing keyspaces requires admin.crt from the members' Secret or a user with
+                      the root role, not just a client certificate.
                     type: boolean
                   certificates:
                     description: Certificates in use, by name.
@@ -3758,9 +3671,8 @@ spec:
                       properties:
                         name:
                           description: |-
-                            Name is client or peer for the members' certificates at these ports, operator for
-                            the certificate that the operator shows to members, and client-ca or peer-ca for
-                            authorities that the operator made.
+                            Name is client or peer for the members' certificates on those ports, operator for the operator's client
+                            certificate, and client-ca or peer-ca for CAs that the operator generated.
                           type: string
                         notAfter:
                           description: NotAfter is when the certificate expires.
@@ -3775,17 +3687,17 @@ spec:
                     - name
                     x-kubernetes-list-type: map
                   modes:
-                    description: Modes are the TLS modes of the newest pod template.
+                    description: Modes are the TLS modes of the current pod template.
                     properties:
                       client:
-                        description: Client is the mode of the port for clients.
+                        description: Client is the mode of the client port.
                         enum:
                         - Disabled
                         - Permissive
                         - Required
                         type: string
                       peer:
-                        description: Peer is the mode of the port for the other members.
+                        description: Peer is the mode of the peer port.
                         enum:
                         - Disabled
                         - Permissive
@@ -3802,20 +3714,19 @@ spec:
         - spec
         type: object
         x-kubernetes-validations:
-        - messageExpression: '''metadata.name is %s; allowed are at most 50 lower-case
-            letters, digits and dashes, a letter first, not ending in -peers: Services
-            and pods are named after it''.format([self.metadata.name])'
+        - messageExpression: '''metadata.name is %s; must be at most 50 lower-case
+            letters, digits and dashes, start with a letter, and not end in -peers:
+            Services and pods are named after it''.format([self.metadata.name])'
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name)
             <= 50 && !self.metadata.name.endsWith('-peers')
-        - messageExpression: '''metadata.name is %s; allowed are names that do not
-            end in -keyspaces: the Service for keyspaces of another cluster may have
-            that name''.format([self.metadata.name])'
+        - messageExpression: '''metadata.name is %s; must not end in -keyspaces: that
+            suffix is reserved for the keyspace Services of other clusters''.format([self.metadata.name])'
           optionalOldSelf: true
           rule: oldSelf.hasValue() || !self.metadata.name.endsWith('-keyspaces')
         - fieldPath: .spec.version
-          messageExpression: '''version is %s, and the members run %s; allowed are
-            their minor version, the next and the one before: go through each minor
-            version''.format([self.spec.version, self.status.version])'
+          messageExpression: '''version is %s, and the members run %s; must be within
+            one minor version of that: change one minor version at a time''.format([self.spec.version,
+            self.status.version])'
           rule: '!has(self.spec.version) || has(oldSelf.spec.version) && self.spec.version
             == oldSelf.spec.version || !has(self.status) || !has(self.status.version)
             || !self.status.version.matches(''^[0-9]+[.][0-9]+[.]'') || [(self.spec.version.startsWith(''v'')

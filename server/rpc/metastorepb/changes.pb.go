@@ -21,7 +21,8 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ChangesBeginning says why the caller has to forget the keys that it has of a keyspace. A copy follows.
+// ChangesBeginning says why the caller must discard its keys of a keyspace. A new base snapshot
+// follows.
 type ChangesBeginning int32
 
 const (
@@ -79,10 +80,11 @@ func (ChangesBeginning) EnumDescriptor() ([]byte, []int) {
 
 type ChangesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The cluster that the positions belong to. If it is another one, the response has only the right ID.
+	// The ID of the cluster that the positions belong to. On a mismatch, the response contains only the
+	// actual cluster ID.
 	ClusterId uint64 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// A random number that names the caller. For a short time, the member keeps the history that this
-	// caller has not read.
+	// A random ID for the caller. The member briefly retains the history that this caller has not read
+	// yet.
 	Caller uint64 `protobuf:"varint,2,opt,name=caller,proto3" json:"caller,omitempty"`
 	// The positions of all keyspaces that the caller knows.
 	Positions     []*ChangesPosition `protobuf:"bytes,3,rep,name=positions,proto3" json:"positions,omitempty"`
@@ -141,22 +143,22 @@ func (x *ChangesRequest) GetPositions() []*ChangesPosition {
 	return nil
 }
 
-// ChangesPosition says how much of a keyspace the caller has.
+// ChangesPosition is the caller's position in the change feed of one keyspace.
 type ChangesPosition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The first ID of the keyspace, which never changes; 0 for the default one.
+	// The original ID of the keyspace, which never changes. It is 0 for the default keyspace.
 	Origin uint32 `protobuf:"varint,1,opt,name=origin,proto3" json:"origin,omitempty"`
-	// Its present ID. That changes when it is moved or restored.
+	// The current ID of the keyspace, which changes when the keyspace is moved or restored.
 	Id uint32 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
-	// The caller has all changes up to this revision, and the first sub changes of the next one.
+	// The caller has all changes up to this revision, plus the first `sub` changes of the next revision.
 	Revision int64  `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	Sub      uint32 `protobuf:"varint,4,opt,name=sub,proto3" json:"sub,omitempty"`
-	// The CRC-32C of the first change of this revision; 0 if it has none. It differs if the cluster has
-	// lost revisions and made others.
+	// The CRC-32C of the first change in this revision, or 0 if it has none. A mismatch shows that the
+	// cluster lost revisions and reused their numbers.
 	Sum uint32 `protobuf:"varint,5,opt,name=sum,proto3" json:"sum,omitempty"`
-	// A hash of the description that the caller has; 0 asks for it.
+	// A hash of the KeyspaceDescription that the caller has. 0 requests the description.
 	Description uint64 `protobuf:"varint,6,opt,name=description,proto3" json:"description,omitempty"`
-	// The caller wants a copy of all keys from copy_from on, beside the changes.
+	// Requests a base snapshot of all keys from copy_from onward, in addition to the changes.
 	Copying       bool   `protobuf:"varint,7,opt,name=copying,proto3" json:"copying,omitempty"`
 	CopyFrom      []byte `protobuf:"bytes,8,opt,name=copy_from,json=copyFrom,proto3" json:"copy_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -252,17 +254,17 @@ func (x *ChangesPosition) GetCopyFrom() []byte {
 type ChangesResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// Some changes are left out. Otherwise this is a moment: the caller now has all that was acknowledged
-	// before the call.
+	// More changes remain. If false, the response is a consistent recovery point: the caller now has
+	// every write that was acknowledged before the request.
 	More bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
-	// The keyspaces about which there is something to tell.
+	// The keyspaces that have something to report.
 	Keyspaces []*KeyspaceChanges `protobuf:"bytes,3,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
-	// The origins of keyspaces that were deleted.
+	// The original IDs of keyspaces that were deleted.
 	Deleted []uint32 `protobuf:"varint,4,rep,packed,name=deleted,proto3" json:"deleted,omitempty"`
-	// When the cluster first started after it was created, restored or forced, in milliseconds since 1970;
-	// 0 if it is not known. Founding members differ a little. data_age_millis is how long ago that was.
-	// Positions from before then may belong to another history with the same cluster ID. Archives store
-	// neither field.
+	// When the cluster first started after it was created, restored or forced into a new cluster, in Unix
+	// milliseconds, or 0 if unknown. The value differs slightly between the initial members.
+	// data_age_millis is the time since then. Earlier positions may belong to a different history with
+	// the same cluster ID. Archives store neither field.
 	DataSince     int64 `protobuf:"varint,5,opt,name=data_since,json=dataSince,proto3" json:"data_since,omitempty"`
 	DataAgeMillis int64 `protobuf:"varint,6,opt,name=data_age_millis,json=dataAgeMillis,proto3" json:"data_age_millis,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -348,14 +350,15 @@ type KeyspaceChanges struct {
 	Beginning ChangesBeginning `protobuf:"varint,2,opt,name=beginning,proto3,enum=metastore.v1.ChangesBeginning" json:"beginning,omitempty"`
 	// The revision of the position in the request.
 	AfterRevision int64 `protobuf:"varint,3,opt,name=after_revision,json=afterRevision,proto3" json:"after_revision,omitempty"`
-	// It is missing if the caller has it.
+	// Omitted if the caller already has it.
 	Description *KeyspaceDescription `protobuf:"bytes,4,opt,name=description,proto3" json:"description,omitempty"`
-	// The changes in their order, and then a part of the copy. Each row is a varint with twice its revision,
-	// plus one for a delete; then a varint with a length; then an mvccpb.KeyValue of this length.
+	// The changes in revision order, followed by a part of the base snapshot. Each row consists of a
+	// varint with twice its revision (plus one for a delete), a varint length, and an mvccpb.KeyValue of
+	// that length.
 	Rows []byte `protobuf:"bytes,5,opt,name=rows,proto3" json:"rows,omitempty"`
-	// The time to live of the leases of these rows, in seconds. Leases that have ended are missing.
+	// The TTLs in seconds of the leases that these rows refer to. Expired and revoked leases are omitted.
 	Leases map[int64]int64 `protobuf:"bytes,6,rep,name=leases,proto3" json:"leases,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// The copy is complete.
+	// The base snapshot is complete.
 	Copied        bool `protobuf:"varint,7,opt,name=copied,proto3" json:"copied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -440,14 +443,14 @@ func (x *KeyspaceChanges) GetCopied() bool {
 	return false
 }
 
-// KeyspaceDescription is what a keyspace has beside its keys and leases.
+// KeyspaceDescription is the state of a keyspace other than its keys and leases.
 type KeyspaceDescription struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Settings     *KeyspaceSettings      `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
 	AuthEnabled  bool                   `protobuf:"varint,3,opt,name=auth_enabled,json=authEnabled,proto3" json:"auth_enabled,omitempty"`
 	AuthRevision uint64                 `protobuf:"varint,4,opt,name=auth_revision,json=authRevision,proto3" json:"auth_revision,omitempty"`
-	// Each is an authpb.User, or an authpb.Role.
+	// Encoded authpb.User and authpb.Role messages.
 	Users         [][]byte `protobuf:"bytes,5,rep,name=users,proto3" json:"users,omitempty"`
 	Roles         [][]byte `protobuf:"bytes,6,rep,name=roles,proto3" json:"roles,omitempty"`
 	unknownFields protoimpl.UnknownFields

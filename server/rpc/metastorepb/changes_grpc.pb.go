@@ -26,13 +26,14 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Changes tells what happens to keyspaces, for an archive from which any moment can be restored. The
-// default keyspace serves it to administrators, for all keyspaces. Any other keyspace serves it for
-// itself alone, to those who may do everything in it.
+// Changes serves the change feed, from which an archiver builds the change archive for point-in-time
+// recovery. The default keyspace serves the changes of all keyspaces to cluster administrators. Any
+// other keyspace serves only its own changes, to callers with full permissions in it.
 //
-// Archives store ChangesResponse. So its fields keep their numbers and their meaning for ever.
+// Change archives store ChangesResponse messages, so their field numbers and meanings must never
+// change.
 type ChangesClient interface {
-	// Read returns what has changed after the positions, up to a few megabytes. Any member answers.
+	// Read returns up to a few megabytes of changes after the given positions. Any member can serve it.
 	Read(ctx context.Context, in *ChangesRequest, opts ...grpc.CallOption) (*ChangesResponse, error)
 }
 
@@ -58,13 +59,14 @@ func (c *changesClient) Read(ctx context.Context, in *ChangesRequest, opts ...gr
 // All implementations must embed UnimplementedChangesServer
 // for forward compatibility.
 //
-// Changes tells what happens to keyspaces, for an archive from which any moment can be restored. The
-// default keyspace serves it to administrators, for all keyspaces. Any other keyspace serves it for
-// itself alone, to those who may do everything in it.
+// Changes serves the change feed, from which an archiver builds the change archive for point-in-time
+// recovery. The default keyspace serves the changes of all keyspaces to cluster administrators. Any
+// other keyspace serves only its own changes, to callers with full permissions in it.
 //
-// Archives store ChangesResponse. So its fields keep their numbers and their meaning for ever.
+// Change archives store ChangesResponse messages, so their field numbers and meanings must never
+// change.
 type ChangesServer interface {
-	// Read returns what has changed after the positions, up to a few megabytes. Any member answers.
+	// Read returns up to a few megabytes of changes after the given positions. Any member can serve it.
 	Read(context.Context, *ChangesRequest) (*ChangesResponse, error)
 	mustEmbedUnimplementedChangesServer()
 }

@@ -23,15 +23,15 @@ const (
 
 type Group struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The first group is 1. It has the default keyspace.
+	// Group IDs start at 1. Group 1 holds the default keyspace.
 	Id uint32 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The member that leads the group; 0 where there is none.
+	// The member ID of the group's leader, or 0 if there is none.
 	Leader           uint64 `protobuf:"varint,2,opt,name=leader,proto3" json:"leader,omitempty"`
 	RaftTerm         uint64 `protobuf:"varint,3,opt,name=raft_term,json=raftTerm,proto3" json:"raft_term,omitempty"`
 	RaftAppliedIndex uint64 `protobuf:"varint,4,opt,name=raft_applied_index,json=raftAppliedIndex,proto3" json:"raft_applied_index,omitempty"`
-	// How many keyspaces the group has, without the default one.
+	// The number of keyspaces in the group, excluding the default keyspace.
 	Keyspaces int64 `protobuf:"varint,5,opt,name=keyspaces,proto3" json:"keyspaces,omitempty"`
-	// The size of its data on the member that answers.
+	// The size of the group's data on the responding member.
 	SizeBytes     int64 `protobuf:"varint,6,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -27,14 +27,14 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Groups manages the Raft groups of a cluster. Each group has a leader of its own, so that the
-// writes of several groups use more than one member. Only the default keyspace serves these
-// calls, and adding a group is for administrators where it has users.
+// Groups manages the Raft groups of a cluster. Each group has its own leader, which spreads the write
+// load across members. Only the default keyspace serves these RPCs. If authentication is enabled, only
+// administrators may add a group.
 type GroupsClient interface {
-	// Add adds a group, which can be used when the call returns. It also ends a rolling upgrade:
-	// members of older versions cannot come back after that.
+	// Add adds a Raft group and returns when it is ready. It also finishes a rolling upgrade, after which
+	// members of older versions cannot rejoin.
 	Add(ctx context.Context, in *GroupAddRequest, opts ...grpc.CallOption) (*GroupAddResponse, error)
-	// List tells what the member that answers knows of each group.
+	// List returns the responding member's view of each group.
 	List(ctx context.Context, in *GroupListRequest, opts ...grpc.CallOption) (*GroupListResponse, error)
 }
 
@@ -70,14 +70,14 @@ func (c *groupsClient) List(ctx context.Context, in *GroupListRequest, opts ...g
 // All implementations must embed UnimplementedGroupsServer
 // for forward compatibility.
 //
-// Groups manages the Raft groups of a cluster. Each group has a leader of its own, so that the
-// writes of several groups use more than one member. Only the default keyspace serves these
-// calls, and adding a group is for administrators where it has users.
+// Groups manages the Raft groups of a cluster. Each group has its own leader, which spreads the write
+// load across members. Only the default keyspace serves these RPCs. If authentication is enabled, only
+// administrators may add a group.
 type GroupsServer interface {
-	// Add adds a group, which can be used when the call returns. It also ends a rolling upgrade:
-	// members of older versions cannot come back after that.
+	// Add adds a Raft group and returns when it is ready. It also finishes a rolling upgrade, after which
+	// members of older versions cannot rejoin.
 	Add(context.Context, *GroupAddRequest) (*GroupAddResponse, error)
-	// List tells what the member that answers knows of each group.
+	// List returns the responding member's view of each group.
 	List(context.Context, *GroupListRequest) (*GroupListResponse, error)
 	mustEmbedUnimplementedGroupsServer()
 }

@@ -21,21 +21,22 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// KeyspaceSettings are limits and trust. 0 is the default of a limit, a negative number none.
+// KeyspaceSettings holds the limits and client CAs of a keyspace. For each limit, 0 selects the default
+// and a negative value disables the limit.
 type KeyspaceSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How many bytes its rows may take. By default that is a quarter of the members' quota.
+	// The storage quota in bytes. The default is a quarter of the members' quota.
 	QuotaBytes *int64 `protobuf:"varint,1,opt,name=quota_bytes,json=quotaBytes,proto3,oneof" json:"quota_bytes,omitempty"`
-	// How many requests each member serves in a second. A request counts as one for each 4 KiB
-	// that it or its answer has. More wait, and are refused after some seconds.
+	// The rate limit per member, in requests per second. A request counts once for every 4 KiB of its
+	// request or response. Excess requests wait, and are rejected after a few seconds.
 	RequestsPerSecond *int64 `protobuf:"varint,2,opt,name=requests_per_second,json=requestsPerSecond,proto3,oneof" json:"requests_per_second,omitempty"`
-	// How many watchers each member serves.
+	// The maximum number of watchers per member.
 	Watchers *int64 `protobuf:"varint,3,opt,name=watchers,proto3,oneof" json:"watchers,omitempty"`
-	// Certificates in PEM of the authorities that vouch for its clients. With any, only clients
-	// whose certificates they have signed reach the keyspace. The limit is 64 KiB.
+	// A PEM bundle of client CAs, at most 64 KiB. If set, only clients with a certificate signed by one
+	// of these CAs can access the keyspace.
 	ClientCa []byte `protobuf:"bytes,4,opt,name=client_ca,json=clientCa,proto3,oneof" json:"client_ca,omitempty"`
-	// How long overwritten and deleted values are kept, in seconds. By default that is what the members
-	// keep of the default keyspace, or ten minutes if they keep all of it.
+	// How long overwritten and deleted values are retained, in seconds. The default is the retention of
+	// the default keyspace, or ten minutes if that is unlimited.
 	HistorySeconds *int64 `protobuf:"varint,5,opt,name=history_seconds,json=historySeconds,proto3,oneof" json:"history_seconds,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -109,26 +110,26 @@ func (x *KeyspaceSettings) GetHistorySeconds() int64 {
 type Keyspace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// No other keyspace of the cluster ever has the same ID.
+	// The ID is unique within the cluster and is never reused.
 	Id       uint32            `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
 	Settings *KeyspaceSettings `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`
-	// An import is not complete: nobody can use the keyspace.
+	// An import is in progress, and the keyspace cannot be used yet.
 	Importing       bool  `protobuf:"varint,4,opt,name=importing,proto3" json:"importing,omitempty"`
 	Revision        int64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
 	CompactRevision int64 `protobuf:"varint,6,opt,name=compact_revision,json=compactRevision,proto3" json:"compact_revision,omitempty"`
 	Keys            int64 `protobuf:"varint,7,opt,name=keys,proto3" json:"keys,omitempty"`
 	SizeBytes       int64 `protobuf:"varint,8,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
-	// The quota that applies on the member that answers; negative for none.
+	// The effective quota on the responding member. A negative value means no quota.
 	QuotaBytes int64 `protobuf:"varint,9,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`
 	Leases     int64 `protobuf:"varint,10,opt,name=leases,proto3" json:"leases,omitempty"`
-	// The watchers on the member that answers.
+	// The number of watchers on the responding member.
 	Watchers int64 `protobuf:"varint,11,opt,name=watchers,proto3" json:"watchers,omitempty"`
-	// The alarms that are on, such as NOSPACE.
+	// The active alarms, such as NOSPACE.
 	Alarms []string `protobuf:"bytes,12,rep,name=alarms,proto3" json:"alarms,omitempty"`
-	// The Raft group that has it.
+	// The Raft group that holds the keyspace.
 	Group uint32 `protobuf:"varint,13,opt,name=group,proto3" json:"group,omitempty"`
-	// It changes with every change of users and roles, and when users are switched on or off.
-	// revision does not show this.
+	// Changes whenever users or roles change, or authentication is enabled or disabled. Such changes do
+	// not affect revision.
 	UsersRevision uint64 `protobuf:"varint,14,opt,name=users_revision,json=usersRevision,proto3" json:"users_revision,omitempty"`
 	// The size of settings.client_ca, even if the response omits it. Older members report 0.
 	ClientCaBytes int64 `protobuf:"varint,15,opt,name=client_ca_bytes,json=clientCaBytes,proto3" json:"client_ca_bytes,omitempty"`
@@ -273,7 +274,7 @@ func (x *Keyspace) GetClientCaBytes() int64 {
 
 type KeyspaceCreateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Up to 63 of a to z, 0 to 9 and -.
+	// At most 63 characters from a-z, 0-9 and "-".
 	Name          string            `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Settings      *KeyspaceSettings `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -467,9 +468,9 @@ func (x *KeyspaceGetResponse) GetKeyspace() *Keyspace {
 
 type KeyspaceListRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The member answers with what it has, also without a quorum.
+	// The member responds from its local state, even without a quorum.
 	Serializable bool `protobuf:"varint,1,opt,name=serializable,proto3" json:"serializable,omitempty"`
-	// The answer has the deleted keyspaces that can come back, in place of the others.
+	// List the soft-deleted keyspaces instead of the live ones.
 	Deleted bool `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	// The response omits settings.client_ca, which can make up most of its size. Get returns it.
 	// Older members ignore this field.
@@ -532,7 +533,7 @@ func (x *KeyspaceListRequest) GetOmitClientCa() bool {
 type KeyspaceListResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Keyspaces []*Keyspace            `protobuf:"bytes,1,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
-	// The first deleted one comes first.
+	// In order of deletion.
 	Deleted       []*DeletedKeyspace `protobuf:"bytes,2,rep,name=deleted,proto3" json:"deleted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -582,14 +583,14 @@ func (x *KeyspaceListResponse) GetDeleted() []*DeletedKeyspace {
 	return nil
 }
 
-// DeletedKeyspace is a deleted keyspace that can come back. Times are in seconds since 1970.
+// DeletedKeyspace is a soft-deleted keyspace. Times are in Unix seconds.
 type DeletedKeyspace struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Id        uint32                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
 	SizeBytes int64                  `protobuf:"varint,3,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	DeletedAt int64                  `protobuf:"varint,4,opt,name=deleted_at,json=deletedAt,proto3" json:"deleted_at,omitempty"`
-	// It can come back until then, unless the members get full before.
+	// The keyspace can be undeleted until this time, unless the members run out of space first.
 	KeptUntil     int64 `protobuf:"varint,5,opt,name=kept_until,json=keptUntil,proto3" json:"kept_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -759,7 +760,7 @@ func (x *KeyspaceSetResponse) GetKeyspace() *Keyspace {
 type KeyspaceCompactRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Older revisions cannot be read any more. 0 stands for the newest one.
+	// Revisions before this one become unreadable. 0 selects the current revision.
 	Revision      int64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1040,10 +1041,10 @@ func (x *KeyspaceMoveResponse) GetKeyspace() *Keyspace {
 type KeyspaceDeleteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The keyspace cannot come back, and its data are deleted at once.
+	// Purge the data immediately, so that the keyspace cannot be undeleted.
 	Now bool `protobuf:"varint,2,opt,name=now,proto3" json:"now,omitempty"`
-	// Only the keyspace that has this ID, too, is deleted. With now, that may be one that was deleted before and
-	// could still come back. By default, it is the one that clients reach by the name.
+	// If set, the keyspace must also have this ID. Together with `now`, the ID can select a soft-deleted
+	// keyspace to purge. By default, the live keyspace with the name is deleted.
 	Id            uint32 `protobuf:"varint,3,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1102,7 +1103,8 @@ func (x *KeyspaceDeleteRequest) GetId() uint32 {
 
 type KeyspaceDeleteResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The keyspace can come back until then, in seconds since 1970. 0: it cannot.
+	// The keyspace can be undeleted until this time, in Unix seconds. 0 means that it cannot be
+	// undeleted.
 	KeptUntil     int64 `protobuf:"varint,1,opt,name=kept_until,json=keptUntil,proto3" json:"kept_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1147,11 +1149,11 @@ func (x *KeyspaceDeleteResponse) GetKeptUntil() int64 {
 
 type KeyspaceUndeleteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The last deleted keyspace with this name comes back.
+	// Selects the most recently deleted keyspace with this name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// An earlier one comes back, which has this ID.
+	// If set, selects an earlier keyspace of that name by its ID.
 	Id uint32 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
-	// The name that it gets. By default, it keeps its own.
+	// The name after the undelete. The default is the previous name.
 	NewName       string `protobuf:"bytes,3,opt,name=new_name,json=newName,proto3" json:"new_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1254,15 +1256,15 @@ func (x *KeyspaceUndeleteResponse) GetKeyspace() *Keyspace {
 
 type KeyspaceImportRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the first message only, as are the next two. At the address of a keyspace, it can be left out.
+	// This field and the next two are read from the first message only. The name may be omitted on a
+	// keyspace's own endpoint.
 	Name     string            `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Settings *KeyspaceSettings `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
-	// The file is a database copied from a data dir of etcd, and so has no checksum at its end.
+	// The file is a database copied from an etcd data directory, and so has no trailing checksum.
 	SkipHashCheck bool   `protobuf:"varint,3,opt,name=skip_hash_check,json=skipHashCheck,proto3" json:"skip_hash_check,omitempty"`
 	Blob          []byte `protobuf:"bytes,4,opt,name=blob,proto3" json:"blob,omitempty"`
-	// The keyspace is there already. It gets the contents of the file in place of its own, and keeps its
-	// settings. Clients go on with the old contents until the new ones are complete. Then they find that
-	// all revisions which they know are compacted.
+	// Replace the contents of an existing keyspace and keep its settings. Clients see the old contents
+	// until the restore is complete. After that, all revisions that they know appear compacted.
 	Restore       bool `protobuf:"varint,5,opt,name=restore,proto3" json:"restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1336,7 +1338,7 @@ func (x *KeyspaceImportRequest) GetRestore() bool {
 type KeyspaceImportResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace *Keyspace              `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	// How many keys came without their lease, since the file does not have it.
+	// The number of keys imported without their lease, because the lease is missing from the file.
 	Leaseless     int64 `protobuf:"varint,2,opt,name=leaseless,proto3" json:"leaseless,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1389,8 +1391,8 @@ func (x *KeyspaceImportResponse) GetLeaseless() int64 {
 type KeyspaceExportRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The member first waits until it has all that was acknowledged before the request. Without
-	// it, the member sends what it has, also without a quorum.
+	// Include every write that was acknowledged before the request. Otherwise, the member sends its local
+	// state, even without a quorum.
 	Linearizable  bool `protobuf:"varint,2,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1442,9 +1444,9 @@ func (x *KeyspaceExportRequest) GetLinearizable() bool {
 
 type KeyspaceExportResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The next part of the file.
+	// The next chunk of the file.
 	Blob []byte `protobuf:"bytes,1,opt,name=blob,proto3" json:"blob,omitempty"`
-	// How many bytes of the database follow after it.
+	// The number of database bytes that follow this chunk.
 	RemainingBytes uint64 `protobuf:"varint,2,opt,name=remaining_bytes,json=remainingBytes,proto3" json:"remaining_bytes,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

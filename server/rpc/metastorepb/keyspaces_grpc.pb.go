@@ -36,34 +36,36 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Keyspaces manages the keyspaces of a cluster: stores that are independent of each other and
-// of the default one. A client uses a keyspace through a host name of its own. Only the default
-// keyspace serves these calls, and only for administrators where it has users. The clients of
-// another keyspace can call Import to restore it, and nothing else.
+// Keyspaces manages the keyspaces of a cluster: stores that are isolated from each other and from the
+// default keyspace. Clients reach each keyspace through its own host name. Only the default keyspace
+// serves these RPCs, and only to administrators if authentication is enabled. The exception is Import,
+// which a tenant may call to restore its own keyspace.
 type KeyspacesClient interface {
-	// Create makes an empty keyspace, which can be used when the call returns. The first one also
-	// ends a rolling upgrade: members of older versions cannot come back after that.
+	// Create creates an empty keyspace and returns when it is ready. Creating the first keyspace also
+	// finishes a rolling upgrade, after which members of older versions cannot rejoin.
 	Create(ctx context.Context, in *KeyspaceCreateRequest, opts ...grpc.CallOption) (*KeyspaceCreateResponse, error)
 	Get(ctx context.Context, in *KeyspaceGetRequest, opts ...grpc.CallOption) (*KeyspaceGetResponse, error)
 	List(ctx context.Context, in *KeyspaceListRequest, opts ...grpc.CallOption) (*KeyspaceListResponse, error)
-	// Set changes settings. Those that the request leaves out stay as they are.
+	// Set updates a keyspace's settings. Settings that the request omits are unchanged.
 	Set(ctx context.Context, in *KeyspaceSetRequest, opts ...grpc.CallOption) (*KeyspaceSetResponse, error)
-	// Compact gives up old revisions of a keyspace.
+	// Compact compacts the revision history of a keyspace.
 	Compact(ctx context.Context, in *KeyspaceCompactRequest, opts ...grpc.CallOption) (*KeyspaceCompactResponse, error)
-	// Disarm ends all alarms of a keyspace. If it is still full, the next write raises NOSPACE again. A
-	// larger quota ends NOSPACE by itself.
+	// Disarm disarms all alarms of a keyspace. If the keyspace is still over its quota, the next write
+	// raises NOSPACE again. Raising the quota disarms NOSPACE automatically.
 	Disarm(ctx context.Context, in *KeyspaceDisarmRequest, opts ...grpc.CallOption) (*KeyspaceDisarmResponse, error)
-	// Move brings a keyspace to another Raft group while it is in use, and returns when it is there.
+	// Move moves a keyspace to another Raft group while it stays online, and returns when the move is
+	// complete.
 	Move(ctx context.Context, in *KeyspaceMoveRequest, opts ...grpc.CallOption) (*KeyspaceMoveResponse, error)
-	// Delete ends a keyspace for its clients at once, and frees its name. For a day, it can come back. Then
-	// the cluster deletes its data, or earlier if the members get full.
+	// Delete soft-deletes a keyspace: clients lose access immediately, and the name becomes available.
+	// The keyspace can be undeleted for one day. The cluster then purges its data, or earlier if the
+	// members run out of space.
 	Delete(ctx context.Context, in *KeyspaceDeleteRequest, opts ...grpc.CallOption) (*KeyspaceDeleteResponse, error)
-	// Undelete brings back a deleted keyspace, with all that it had.
+	// Undelete recovers a soft-deleted keyspace with all its contents.
 	Undelete(ctx context.Context, in *KeyspaceUndeleteRequest, opts ...grpc.CallOption) (*KeyspaceUndeleteResponse, error)
-	// Import makes a keyspace of a snapshot file of etcd or MetaStore, or restores one. The first
-	// message has the name, and all of them together the bytes of the file.
+	// Import creates a keyspace from an etcd or MetaStore snapshot file, or restores an existing keyspace
+	// from one. The first message carries the name, and the blobs of all messages form the file.
 	Import(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[KeyspaceImportRequest, KeyspaceImportResponse], error)
-	// Export sends a snapshot file of a keyspace, which etcd's tools can restore.
+	// Export streams a snapshot file of a keyspace, which etcd's tools can restore.
 	Export(ctx context.Context, in *KeyspaceExportRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[KeyspaceExportResponse], error)
 }
 
@@ -201,34 +203,36 @@ type Keyspaces_ExportClient = grpc.ServerStreamingClient[KeyspaceExportResponse]
 // All implementations must embed UnimplementedKeyspacesServer
 // for forward compatibility.
 //
-// Keyspaces manages the keyspaces of a cluster: stores that are independent of each other and
-// of the default one. A client uses a keyspace through a host name of its own. Only the default
-// keyspace serves these calls, and only for administrators where it has users. The clients of
-// another keyspace can call Import to restore it, and nothing else.
+// Keyspaces manages the keyspaces of a cluster: stores that are isolated from each other and from the
+// default keyspace. Clients reach each keyspace through its own host name. Only the default keyspace
+// serves these RPCs, and only to administrators if authentication is enabled. The exception is Import,
+// which a tenant may call to restore its own keyspace.
 type KeyspacesServer interface {
-	// Create makes an empty keyspace, which can be used when the call returns. The first one also
-	// ends a rolling upgrade: members of older versions cannot come back after that.
+	// Create creates an empty keyspace and returns when it is ready. Creating the first keyspace also
+	// finishes a rolling upgrade, after which members of older versions cannot rejoin.
 	Create(context.Context, *KeyspaceCreateRequest) (*KeyspaceCreateResponse, error)
 	Get(context.Context, *KeyspaceGetRequest) (*KeyspaceGetResponse, error)
 	List(context.Context, *KeyspaceListRequest) (*KeyspaceListResponse, error)
-	// Set changes settings. Those that the request leaves out stay as they are.
+	// Set updates a keyspace's settings. Settings that the request omits are unchanged.
 	Set(context.Context, *KeyspaceSetRequest) (*KeyspaceSetResponse, error)
-	// Compact gives up old revisions of a keyspace.
+	// Compact compacts the revision history of a keyspace.
 	Compact(context.Context, *KeyspaceCompactRequest) (*KeyspaceCompactResponse, error)
-	// Disarm ends all alarms of a keyspace. If it is still full, the next write raises NOSPACE again. A
-	// larger quota ends NOSPACE by itself.
+	// Disarm disarms all alarms of a keyspace. If the keyspace is still over its quota, the next write
+	// raises NOSPACE again. Raising the quota disarms NOSPACE automatically.
 	Disarm(context.Context, *KeyspaceDisarmRequest) (*KeyspaceDisarmResponse, error)
-	// Move brings a keyspace to another Raft group while it is in use, and returns when it is there.
+	// Move moves a keyspace to another Raft group while it stays online, and returns when the move is
+	// complete.
 	Move(context.Context, *KeyspaceMoveRequest) (*KeyspaceMoveResponse, error)
-	// Delete ends a keyspace for its clients at once, and frees its name. For a day, it can come back. Then
-	// the cluster deletes its data, or earlier if the members get full.
+	// Delete soft-deletes a keyspace: clients lose access immediately, and the name becomes available.
+	// The keyspace can be undeleted for one day. The cluster then purges its data, or earlier if the
+	// members run out of space.
 	Delete(context.Context, *KeyspaceDeleteRequest) (*KeyspaceDeleteResponse, error)
-	// Undelete brings back a deleted keyspace, with all that it had.
+	// Undelete recovers a soft-deleted keyspace with all its contents.
 	Undelete(context.Context, *KeyspaceUndeleteRequest) (*KeyspaceUndeleteResponse, error)
-	// Import makes a keyspace of a snapshot file of etcd or MetaStore, or restores one. The first
-	// message has the name, and all of them together the bytes of the file.
+	// Import creates a keyspace from an etcd or MetaStore snapshot file, or restores an existing keyspace
+	// from one. The first message carries the name, and the blobs of all messages form the file.
 	Import(grpc.ClientStreamingServer[KeyspaceImportRequest, KeyspaceImportResponse]) error
-	// Export sends a snapshot file of a keyspace, which etcd's tools can restore.
+	// Export streams a snapshot file of a keyspace, which etcd's tools can restore.
 	Export(*KeyspaceExportRequest, grpc.ServerStreamingServer[KeyspaceExportResponse]) error
 	mustEmbedUnimplementedKeyspacesServer()
 }

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: metastorepb/upgrades.proto
 
-// The services that MetaStore offers beside etcd's.
+// The services that MetaStore offers in addition to etcd's.
 
 package metastorepb
 
@@ -61,9 +61,9 @@ func (*UpgradeStatusRequest) Descriptor() ([]byte, []int) {
 
 type UpgradeStatusResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The feature level that the cluster uses: 1 is that of the first release.
+	// The cluster's feature level. Level 1 is the first release.
 	Level uint32 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
-	// The feature level of the newest version among the members that answer.
+	// The highest feature level among the reachable members.
 	NewestLevel   uint32         `protobuf:"varint,2,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
 	Members       []*MemberLevel `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -126,11 +126,11 @@ type MemberLevel struct {
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Empty for a member that has not started yet.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// MetaStore's version; empty where it is not known.
+	// The member's MetaStore version, or empty if unknown.
 	Version string `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
-	// The newest feature level that the member knows; 0 when it does not answer.
+	// The highest feature level that the member supports, or 0 if it is unreachable.
 	Level uint32 `protobuf:"varint,4,opt,name=level,proto3" json:"level,omitempty"`
-	// Why it does not answer.
+	// Why the member is unreachable.
 	Error         string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -239,7 +239,7 @@ func (*UpgradeFinishRequest) Descriptor() ([]byte, []int) {
 
 type UpgradeFinishResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The feature level that the cluster uses now.
+	// The cluster's new feature level.
 	Level         uint32 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: metastorepb/upgrades.proto
 
-// The services that MetaStore offers beside etcd's.
+// The services that MetaStore offers in addition to etcd's.
 
 package metastorepb
 
@@ -29,14 +29,14 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Upgrades ends a rolling upgrade. Members of two versions serve one cluster together, and
-// use only what both know. New features come when all members have been upgraded and an
-// administrator says so: from then on no member can go back.
+// Upgrades completes a rolling upgrade. While members of two versions form one cluster, they use only
+// the features that both support. An administrator enables the new features once all members are
+// upgraded. After that, no member can be rolled back.
 type UpgradesClient interface {
-	// Status tells which features the cluster uses, and which each member knows.
+	// Status returns the feature level of the cluster and the highest level that each member supports.
 	Status(ctx context.Context, in *UpgradeStatusRequest, opts ...grpc.CallOption) (*UpgradeStatusResponse, error)
-	// Finish lets the cluster use all features of this member's version. It fails while any
-	// member does not answer or is of an older version.
+	// Finish raises the cluster to the feature level of this member's version. It fails if any member is
+	// unreachable or runs an older version.
 	Finish(ctx context.Context, in *UpgradeFinishRequest, opts ...grpc.CallOption) (*UpgradeFinishResponse, error)
 }
 
@@ -72,14 +72,14 @@ func (c *upgradesClient) Finish(ctx context.Context, in *UpgradeFinishRequest, o
 // All implementations must embed UnimplementedUpgradesServer
 // for forward compatibility.
 //
-// Upgrades ends a rolling upgrade. Members of two versions serve one cluster together, and
-// use only what both know. New features come when all members have been upgraded and an
-// administrator says so: from then on no member can go back.
+// Upgrades completes a rolling upgrade. While members of two versions form one cluster, they use only
+// the features that both support. An administrator enables the new features once all members are
+// upgraded. After that, no member can be rolled back.
 type UpgradesServer interface {
-	// Status tells which features the cluster uses, and which each member knows.
+	// Status returns the feature level of the cluster and the highest level that each member supports.
 	Status(context.Context, *UpgradeStatusRequest) (*UpgradeStatusResponse, error)
-	// Finish lets the cluster use all features of this member's version. It fails while any
-	// member does not answer or is of an older version.
+	// Finish raises the cluster to the feature level of this member's version. It fails if any member is
+	// unreachable or runs an older version.
 	Finish(context.Context, *UpgradeFinishRequest) (*UpgradeFinishResponse, error)
 	mustEmbedUnimplementedUpgradesServer()
 }

@@ -48,8 +48,8 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          MetaStoreBackup is one backup of a MetaStoreCluster, or of a MetaStoreKeyspace alone. It
-          always ends Complete or Failed.
+          MetaStoreBackup is one backup of a MetaStoreCluster or of a single MetaStoreKeyspace. It always ends as
+          Complete or Failed.
         properties:
           apiVersion:
             description: |-
@@ -69,31 +69,31 @@ spec:
           metadata:
             type: object
           spec:
-            description: MetaStoreBackupSpec says what is backed up, and how.
+            description: MetaStoreBackupSpec specifies what to back up, and how.
             properties:
               activeDeadlineSeconds:
                 description: |-
-                  ActiveDeadlineSeconds is how long the backup may take, counted from its creation;
-                  3600 when left out. After that it fails.
+                  ActiveDeadlineSeconds is the time from creation after which an unfinished backup fails. Defaults to
+                  3600.
                 format: int64
                 type: integer
                 x-kubernetes-validations:
-                - messageExpression: '''activeDeadlineSeconds is %s; allowed is 10
-                    to 604800''.format([self])'
+                - messageExpression: '''activeDeadlineSeconds is %s; must be between
+                    10 and 604800''.format([self])'
                   rule: self >= 10 && self <= 604800
               backoffLimit:
-                description: |-
-                  BackoffLimit is how often the backup is tried again after a failure that may pass;
-                  3 when left out.
+                description: BackoffLimit is the number of retries after transient
+                  failures. Defaults to 3.
                 format: int32
                 type: integer
                 x-kubernetes-validations:
-                - messageExpression: '''backoffLimit is %s; allowed is 0 to 20''.format([self])'
+                - messageExpression: '''backoffLimit is %s; must be between 0 and
+                    20''.format([self])'
                   rule: self >= 0 && self <= 20
               clusterRef:
                 description: |-
-                  ClusterRef is the cluster to back up with all its keyspaces, in the same namespace. The
-                  backup is taken from a follower if possible.
+                  ClusterRef is the cluster to back up, with all its keyspaces, in the same namespace. The snapshot is
+                  taken from a follower if possible.
                 properties:
                   name:
                     description: Name of the MetaStoreCluster.
@@ -104,54 +104,51 @@ spec:
                 - name
                 type: object
               compression:
-                description: Compression of the stored backup; Zstd when left out.
+                description: Compression of the artifact. Defaults to Zstd.
                 enum:
                 - Zstd
                 - None
                 type: string
               deletionPolicy:
                 description: |-
-                  DeletionPolicy says what happens to the stored backup when the MetaStoreBackup is
-                  deleted. Retain, the default, keeps it, and a restore finds it by its destination and
-                  name. Delete deletes it, too. But it stays if it is the last complete backup of the
-                  cluster or keyspace and ttlSecondsAfterFinished is not over, or if the destination cannot
-                  be reached for 15 minutes. An event then says what was left where.
+                  DeletionPolicy determines what happens to the artifact when the MetaStoreBackup is deleted. Retain
+                  (default) keeps it; a restore can reference it by destination and name. Delete deletes it, unless it is
+                  the last complete backup of the cluster or keyspace and ttlSecondsAfterFinished has not expired, or the
+                  destination is unreachable for 15 minutes. An event reports any artifact left behind.
                 enum:
                 - Retain
                 - Delete
                 type: string
               destination:
                 description: |-
-                  BackupDestination is where backups are stored: in a volume or in a bucket of an
-                  S3-compatible store. Each backup gets its own folder there,
-                  NAMESPACE/CLUSTER/BACKUP/ID, so that several clusters can use one destination. For the
-                  backup of a keyspace alone, the name of the MetaStoreKeyspace takes the place of CLUSTER.
+                  BackupDestination is where backups are stored: a PVC or an S3-compatible bucket. Each backup has its own
+                  directory, NAMESPACE/CLUSTER/BACKUP/ID, so clusters can share a destination. For a keyspace backup, the
+                  name of the MetaStoreKeyspace replaces CLUSTER.
                 properties:
                   objectStore:
-                    description: ObjectStore stores backups in a bucket of an S3-compatible
-                      store.
+                    description: ObjectStore stores backups in an S3-compatible bucket.
                     properties:
                       addressingStyle:
                         description: |-
-                          AddressingStyle is where requests name the bucket: Path in the URL's path, Virtual in the
-                          host name. Auto, the default, chooses by the endpoint.
+                          AddressingStyle selects path-style (Path) or virtual-hosted-style (Virtual) requests. Auto (default)
+                          chooses based on the endpoint.
                         enum:
                         - Auto
                         - Path
                         - Virtual
                         type: string
                       bucket:
-                        description: Bucket is the name of the bucket. It has to exist.
+                        description: Bucket is the name of an existing bucket.
                         maxLength: 63
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''bucket is %s; allowed are 3 to 63
-                            lower-case letters, digits, dots and dashes''.format([self])'
+                        - messageExpression: '''bucket is %s; must be 3 to 63 lower-case
+                            letters, digits, dots and dashes''.format([self])'
                           rule: self.matches('^[a-z0-9][a-z0-9.-]+[a-z0-9]$')
                       caSecretRef:
                         description: |-
-                          CASecretRef is a Secret whose ca.crt has the authority that signed the store's
-                          certificate; left out, the public authorities are trusted.
+                          CASecretRef references a Secret whose ca.crt verifies the object store's certificate. Defaults to the
+                          public CAs.
                         properties:
                           name:
                             description: Name of the Secret.
@@ -163,9 +160,8 @@ spec:
                         type: object
                       credentialsSecretRef:
                         description: |-
-                          CredentialsSecretRef is a Secret with the keys access-key-id and secret-access-key.
-                          Temporary credentials have a session-token, too. Left out, the role of the service
-                          account is used.
+                          CredentialsSecretRef references a Secret with the keys access-key-id, secret-access-key and, for
+                          temporary credentials, session-token. If unset, the service account's role is used.
                         properties:
                           name:
                             description: Name of the Secret.
@@ -176,62 +172,61 @@ spec:
                         - name
                         type: object
                       endpoint:
-                        description: Endpoint is the URL of the store.
+                        description: Endpoint is the URL of the object store.
                         maxLength: 512
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''endpoint is %s; allowed is a URL such
+                        - messageExpression: '''endpoint is %s; must be a URL such
                             as https://s3.example.org or http://minio.storage.svc:9000''.format([self])'
                           rule: self.matches('^https?://[A-Za-z0-9.-]+(:[0-9]+)?/?$')
                       kmsKeyID:
                         description: KMSKeyID is the ID, alias or ARN of the key for
-                          aws:kms. Left out, the store chooses the key.
+                          aws:kms. If unset, the object store chooses.
                         maxLength: 2048
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''kmsKeyID is %s; allowed is the ID,
-                            alias or ARN of a key, such as alias/backups''.format([self])'
+                        - messageExpression: '''kmsKeyID is %s; must be the ID, alias
+                            or ARN of a key, such as alias/backups''.format([self])'
                           rule: self.matches('^[A-Za-z0-9:/_.@+=-]+$')
                       prefix:
-                        description: |-
-                          Prefix is the folder in the bucket that backups go into; the top of the bucket
-                          when left out.
+                        description: Prefix is the key prefix for backups within the
+                          bucket. Defaults to none.
                         maxLength: 256
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''prefix is %s; allowed is a relative
-                            path of letters, digits, dots, dashes and underscores,
-                            such as backups/store''.format([self])'
+                        - messageExpression: '''prefix is %s; must be a relative path
+                            of letters, digits, dots, dashes and underscores, such
+                            as backups/store''.format([self])'
                           rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
                             && !self.matches('(^|/)[.][.]?(/|$)')
                       proxy:
                         description: |-
-                          Proxy is the proxy through which Jobs and the archiver reach the store and STS. Connections
-                          to members never use it.
+                          Proxy is the proxy through which Jobs and the archiver reach the object store and STS. It is never used
+                          for members.
                         properties:
                           noProxy:
                             description: |-
-                              NoProxy is a comma-separated list of hosts, domains and CIDRs that are reached directly.
-                              Names that end in .svc always are.
+                              NoProxy is a comma-separated list of hosts, domains and CIDRs that bypass the proxy. Names ending in
+                              .svc always do.
                             maxLength: 4096
                             type: string
                             x-kubernetes-validations:
-                            - messageExpression: '''proxy.noProxy is %s; allowed is
-                                a list such as .example.org,10.0.0.0/8''.format([self])'
+                            - messageExpression: '''proxy.noProxy is %s; must be a
+                                list such as .example.org,10.0.0.0/8''.format([self])'
                               rule: self.matches('^[][A-Za-z0-9.:/*_, -]*$')
                           url:
                             description: URL of the proxy, such as http://proxy.example.org:3128.
                             maxLength: 512
                             type: string
                             x-kubernetes-validations:
-                            - message: proxy.url is not valid; allowed is a URL such
-                                as http://proxy.example.org:3128, and one with credentials
-                                belongs in urlSecretRef
+                            - message: proxy.url is not valid; must be a URL such
+                                as http://proxy.example.org:3128; use urlSecretRef
+                                for a URL with credentials
                               rule: self.matches('^(https?|socks5h?)://([A-Za-z0-9.-]+|[[][0-9A-Fa-f:.]+[]])(:[0-9]+)?/?$')
                           urlSecretRef:
                             description: |-
-                              URLSecretRef is a Secret whose key proxy-url has the URL, for a proxy that requires
-                              credentials: http://USER:PASSWORD@HOST:PORT.
+                              URLSecretRef references a Secret with the URL under the key proxy-url, for a proxy with credentials:
+                              http://USER:PASSWORD@HOST:PORT.
                             properties:
                               name:
                                 description: Name of the Secret.
@@ -243,33 +238,32 @@ spec:
                             type: object
                         type: object
                         x-kubernetes-validations:
-                        - messageExpression: '''proxy has %s; allowed is exactly one
+                        - messageExpression: '''proxy has %s; must have exactly one
                             of url and urlSecretRef''.format([has(self.url) ? ''url
                             and urlSecretRef'' : ''neither''])'
                           rule: has(self.url) != has(self.urlSecretRef)
                       region:
-                        description: Region of the bucket; left out, the store is
-                          asked for it.
+                        description: Region of the bucket. Detected automatically
+                          if unset.
                         maxLength: 63
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''region is %s; allowed are letters,
+                        - messageExpression: '''region is %s; must consist of letters,
                             digits and dashes, such as eu-central-1''.format([self])'
                           rule: self.matches('^[A-Za-z0-9-]*$')
                       serverSideEncryption:
                         description: |-
-                          ServerSideEncryption asks the store to encrypt uploaded objects: AES256 is SSE-S3, and
-                          aws:kms is SSE-KMS. Left out, the bucket's default applies.
+                          ServerSideEncryption makes the object store encrypt uploads: AES256 for SSE-S3, or aws:kms for SSE-KMS.
+                          Defaults to the bucket's setting.
                         enum:
                         - AES256
                         - aws:kms
                         type: string
                       serviceAccountName:
                         description: |-
-                          ServiceAccountName is the service account of the pods that use the bucket. On
-                          Amazon's EKS, it can have a role with access to the bucket. Left out, it is the
-                          service account of the cluster's podTemplate, or the namespace's default one for the
-                          backup of a keyspace alone.
+                          ServiceAccountName is the service account of the pods that access the bucket. On Amazon EKS, it can
+                          have an IAM role for the bucket. Defaults to the one in the cluster's podTemplate, or for a keyspace
+                          backup to the namespace's default.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -279,16 +273,14 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: an object store has neither credentialsSecretRef nor
-                        serviceAccountName; one of them is needed
+                        serviceAccountName; one of them is required
                       rule: has(self.credentialsSecretRef) || has(self.serviceAccountName)
                     - fieldPath: .kmsKeyID
-                      message: kmsKeyID is set; it is allowed with serverSideEncryption
-                        aws:kms only
+                      message: kmsKeyID is set; it requires serverSideEncryption aws:kms
                       rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption)
                         && self.serverSideEncryption == ''aws:kms'''
                   pvc:
-                    description: PVC stores backups in a volume of the backup's own
-                      namespace.
+                    description: PVC stores backups on a volume in the backup's namespace.
                     properties:
                       claimName:
                         description: ClaimName is the name of the PersistentVolumeClaim.
@@ -296,7 +288,7 @@ spec:
                         minLength: 1
                         type: string
                       create:
-                        description: Create makes the claim if it does not exist.
+                        description: Create creates the PVC if it does not exist.
                           The operator never deletes it.
                         properties:
                           size:
@@ -307,13 +299,13 @@ spec:
                             pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
-                            - messageExpression: '''create.size is %s; allowed is
-                                1Mi or more''.format([self])'
+                            - messageExpression: '''create.size is %s; must be at
+                                least 1Mi''.format([self])'
                               rule: quantity(string(self)).compareTo(quantity('1Mi'))
                                 >= 0
                           storageClassName:
-                            description: StorageClassName of the volume; left out,
-                              Kubernetes' default class.
+                            description: StorageClassName of the volume. Defaults
+                              to the default StorageClass.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -321,13 +313,12 @@ spec:
                         - size
                         type: object
                       subPath:
-                        description: |-
-                          SubPath is the folder in the volume that backups go into; the top of the volume
-                          when left out.
+                        description: SubPath is the directory for backups within the
+                          volume. Defaults to the root.
                         maxLength: 256
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''subPath is %s; allowed is a relative
+                        - messageExpression: '''subPath is %s; must be a relative
                             path of letters, digits, dots, dashes and underscores,
                             such as backups/store''.format([self])'
                           rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
@@ -337,18 +328,17 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - messageExpression: '''a destination has %s; allowed is exactly one
+                - messageExpression: '''a destination has %s; must have exactly one
                     of pvc and objectStore''.format([has(self.pvc) ? ''pvc and objectStore''
                     : ''neither''])'
                   rule: has(self.pvc) != has(self.objectStore)
               encryption:
-                description: Encryption of the stored backup; none when left out.
+                description: Encryption of the artifact. Defaults to none.
                 properties:
                   secretRef:
                     description: |-
-                      SecretRef is a Secret with age keys. Making a backup needs the key recipients,
-                      with one age recipient a line. Reading it needs the key identity: for restores,
-                      and for backups with verify RestoreTest.
+                      SecretRef references a Secret with age keys. Backups need the key recipients, with one age recipient
+                      per line. Restores, and backups with verify RestoreTest, need the key identity.
                     properties:
                       name:
                         description: Name of the Secret.
@@ -363,8 +353,8 @@ spec:
                 type: object
               keyspaceRef:
                 description: |-
-                  KeyspaceRef is the keyspace to back up alone, in the same namespace. Its cluster may be in
-                  another namespace.
+                  KeyspaceRef is a single keyspace to back up, in the same namespace. Its cluster may be in another
+                  namespace.
                 properties:
                   name:
                     description: Name of the MetaStoreKeyspace.
@@ -375,9 +365,8 @@ spec:
                 - name
                 type: object
               resources:
-                description: |-
-                  Resources are the requests and limits of the container that makes the backup; none
-                  when left out.
+                description: Resources are the requests and limits of the backup container.
+                  Defaults to none.
                 properties:
                   limits:
                     additionalProperties:
@@ -386,7 +375,8 @@ spec:
                       - type: string
                       pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                       x-kubernetes-int-or-string: true
-                    description: Limits are the most that the container may use.
+                    description: Limits are the maximum resources that the container
+                      may use.
                     maxProperties: 16
                     type: object
                   requests:
@@ -396,45 +386,45 @@ spec:
                       - type: string
                       pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                       x-kubernetes-int-or-string: true
-                    description: Requests are what Kubernetes reserves for the container.
+                    description: Requests are the resources reserved for the container.
                     maxProperties: 16
                     type: object
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .requests
-                  messageExpression: '''resources.requests.memory is %s; allowed is
-                    at most resources.limits.memory, which is %s''.format([self.requests[''memory''],
+                  messageExpression: '''resources.requests.memory is %s; must be at
+                    most resources.limits.memory, which is %s''.format([self.requests[''memory''],
                     self.limits[''memory'']])'
                   rule: '!has(self.limits) || !has(self.requests) || !(''memory''
                     in self.limits) || !(''memory'' in self.requests) || quantity(string(self.requests[''memory''])).compareTo(quantity(string(self.limits[''memory''])))
                     <= 0'
                 - fieldPath: .requests
-                  messageExpression: '''resources.requests.cpu is %s; allowed is at
-                    most resources.limits.cpu, which is %s''.format([self.requests[''cpu''],
+                  messageExpression: '''resources.requests.cpu is %s; must be at most
+                    resources.limits.cpu, which is %s''.format([self.requests[''cpu''],
                     self.limits[''cpu'']])'
                   rule: '!has(self.limits) || !has(self.requests) || !(''cpu'' in
                     self.limits) || !(''cpu'' in self.requests) || quantity(string(self.requests[''cpu''])).compareTo(quantity(string(self.limits[''cpu''])))
                     <= 0'
                 - fieldPath: .limits
-                  messageExpression: '''resources.limits.memory is %s; allowed is
-                    128Mi or more''.format([self.limits[''memory'']])'
+                  messageExpression: '''resources.limits.memory is %s; must be at
+                    least 128Mi''.format([self.limits[''memory'']])'
                   rule: '!has(self.limits) || !(''memory'' in self.limits) || quantity(string(self.limits[''memory''])).compareTo(quantity(''128Mi''))
                     >= 0'
               ttlSecondsAfterFinished:
                 description: |-
-                  TTLSecondsAfterFinished is how long the MetaStoreBackup is kept after its end; left out,
-                  it stays. DeletionPolicy decides about the stored backup.
+                  TTLSecondsAfterFinished is how long a finished MetaStoreBackup is kept. If unset, it is kept forever.
+                  The artifact follows deletionPolicy.
                 format: int32
                 type: integer
                 x-kubernetes-validations:
-                - messageExpression: '''ttlSecondsAfterFinished is %s; allowed is
-                    0 or more''.format([self])'
+                - messageExpression: '''ttlSecondsAfterFinished is %s; must be at
+                    least 0''.format([self])'
                   rule: self >= 0
               verify:
                 description: |-
-                  Verify says how the backup is checked before it counts as complete. Checksum, the
-                  default, reads what was stored once more and compares checksums. RestoreTest also
-                  starts a temporary server from it and compares hashes.
+                  Verify is how the backup is verified before it is marked complete. Checksum (default) reads the
+                  artifact back and compares checksums. RestoreTest also starts a temporary server from it and compares
+                  hashes.
                 enum:
                 - Checksum
                 - RestoreTest
@@ -444,10 +434,10 @@ spec:
             type: object
             x-kubernetes-validations:
             - messageExpression: '''the spec of the backup of %s cannot be changed;
-                make another backup''.format([has(oldSelf.clusterRef) ? oldSelf.clusterRef.name
+                create another backup''.format([has(oldSelf.clusterRef) ? oldSelf.clusterRef.name
                 : oldSelf.keyspaceRef.name])'
               rule: self == oldSelf
-            - messageExpression: '''a backup has %s; allowed is exactly one of clusterRef
+            - messageExpression: '''a backup has %s; must have exactly one of clusterRef
                 and keyspaceRef''.format([has(self.clusterRef) ? ''clusterRef and
                 keyspaceRef'' : ''neither''])'
               rule: has(self.clusterRef) != has(self.keyspaceRef)
@@ -455,15 +445,14 @@ spec:
             default:
               observedGeneration: -1
             description: |-
-              Status is what the operator last reported. Until its first report
-              observedGeneration is -1, so that no tool takes the new object for ready.
+              Status is the observed state. observedGeneration is -1 until the first reconcile, so that tools do not
+              consider a new object ready.
             properties:
               artifact:
                 description: |-
-                  Artifact is the folder of the stored backup in the destination:
-                  NAMESPACE/CLUSTER/BACKUP/ID or NAMESPACE/KEYSPACE/BACKUP/ID, below subPath if the
-                  destination has one. ID is the beginning of the MetaStoreBackup's UID. Older operators
-                  left it out.
+                  Artifact is the backup's directory in the destination, below subPath if set:
+                  NAMESPACE/CLUSTER/BACKUP/ID or NAMESPACE/KEYSPACE/BACKUP/ID. ID is a prefix of the MetaStoreBackup's
+                  UID; older operators omitted it.
                 type: string
               completedAt:
                 description: CompletedAt is when the backup became Complete or Failed.
@@ -471,8 +460,8 @@ spec:
                 type: string
               conditions:
                 description: |-
-                  Conditions end with Complete or Failed being True. The message of Ready says how
-                  the backup is going.
+                  Conditions of the backup. Complete or Failed eventually becomes True. The message of Ready reports
+                  progress.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -532,34 +521,31 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               image:
-                description: Image is the server image that makes the backup, and
-                  later deletes it.
+                description: Image is the server image used to create the artifact
+                  and later to delete it.
                 type: string
               location:
-                description: |-
-                  Location is the full address of the stored backup: pvc://CLAIM/ARTIFACT or
-                  s3://BUCKET/PREFIX/ARTIFACT.
+                description: 'Location is the URL of the artifact: pvc://CLAIM/ARTIFACT
+                  or s3://BUCKET/PREFIX/ARTIFACT.'
                 type: string
               manifest:
-                description: Manifest describes the stored backup; absent until the
-                  backup is complete.
+                description: Manifest describes the artifact. It is set once the backup
+                  is complete.
                 properties:
                   clusterID:
-                    description: |-
-                      ClusterID is the cluster that was backed up, in hexadecimal. A keyspace has an ID of its
-                      own.
+                    description: ClusterID is the hexadecimal ID of the source cluster.
+                      Each keyspace has its own ID.
                     type: string
                   compactRevision:
-                    description: |-
-                      CompactRevision is the revision up to which history had been compacted; 0 if it
-                      never was.
+                    description: CompactRevision is the revision of the last compaction,
+                      or 0 if there was none.
                     format: int64
                     type: integer
                   compression:
                     description: Compression is zstd or none.
                     type: string
                   createdAt:
-                    description: CreatedAt is when the snapshot was begun.
+                    description: CreatedAt is when the snapshot was started.
                     format: date-time
                     type: string
                   encryption:
@@ -570,8 +556,8 @@ spec:
                     format: int32
                     type: integer
                   hash:
-                    description: Hash is the hash of the keys at that revision, as
-                      etcd's HashKV computes it.
+                    description: Hash is the key-value hash at the backup's revision,
+                      as in etcd's HashKV.
                     format: int64
                     type: integer
                   keys:
@@ -579,19 +565,21 @@ spec:
                     format: int64
                     type: integer
                   memberID:
-                    description: MemberID is the member that the snapshot was taken
-                      from, in hexadecimal.
+                    description: MemberID is the hexadecimal ID of the member that
+                      provided the snapshot.
                     type: string
                   raftIndex:
-                    description: RaftIndex is the last Raft entry in the backup.
+                    description: RaftIndex is the index of the last Raft entry in
+                      the backup.
                     format: int64
                     type: integer
                   raftTerm:
-                    description: RaftTerm is the term of that entry.
+                    description: RaftTerm is the term of the last Raft entry in the
+                      backup.
                     format: int64
                     type: integer
                   revision:
-                    description: Revision is the newest revision in the backup.
+                    description: Revision is the latest revision in the backup.
                     format: int64
                     type: integer
                   snapshotBytes:
@@ -600,22 +588,20 @@ spec:
                     format: int64
                     type: integer
                   snapshotSHA256:
-                    description: |-
-                      SnapshotSHA256 is the checksum of the snapshot before compression and encryption,
-                      in hexadecimal.
+                    description: SnapshotSHA256 is the hexadecimal checksum of the
+                      snapshot before compression and encryption.
                     type: string
                   storedBytes:
-                    description: StoredBytes is the size of the snapshot as it is
-                      stored.
+                    description: StoredBytes is the size of the stored snapshot.
                     format: int64
                     type: integer
                   storedSHA256:
-                    description: StoredSHA256 is the checksum of the snapshot as it
-                      is stored, in hexadecimal.
+                    description: StoredSHA256 is the hexadecimal checksum of the stored
+                      snapshot.
                     type: string
                   verified:
-                    description: 'Verified is how the backup was checked: checksum
-                      or restore-test.'
+                    description: 'Verified is the verification method: checksum or
+                      restore-test.'
                     type: string
                   version:
                     description: Version of the server that took the snapshot.
@@ -627,11 +613,11 @@ spec:
                 type: object
               observedGeneration:
                 description: ObservedGeneration is the generation of the spec that
-                  this status belongs to.
+                  this status reflects.
                 format: int64
                 type: integer
               startedAt:
-                description: StartedAt is when the first attempt began.
+                description: StartedAt is when the first attempt started.
                 format: date-time
                 type: string
             type: object
@@ -639,7 +625,7 @@ spec:
         - spec
         type: object
         x-kubernetes-validations:
-        - messageExpression: '''metadata.name is %s; allowed are at most 100 characters''.format([self.metadata.name])'
+        - messageExpression: '''metadata.name is %s; must be at most 100 characters''.format([self.metadata.name])'
           rule: size(self.metadata.name) <= 100
     served: true
     storage: true

@@ -45,8 +45,8 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          MetaStoreKeyspace is a store of its own in a MetaStoreCluster: a whole etcd to its clients,
-          with an address, limits and certificates that nobody else has.
+          MetaStoreKeyspace is an isolated key-value store in a MetaStoreCluster. To clients it is a separate etcd,
+          with its own endpoint, limits and certificates.
         properties:
           apiVersion:
             description: |-
@@ -66,19 +66,18 @@ spec:
           metadata:
             type: object
           spec:
-            description: MetaStoreKeyspaceSpec is what the user wants. The operator
-              never writes it.
+            description: MetaStoreKeyspaceSpec is the desired state. The operator
+              never modifies it.
             properties:
               bootstrap:
-                description: |-
-                  Bootstrap says what the keyspace begins with; left out, it begins empty. It cannot be
-                  changed.
+                description: Bootstrap specifies the keyspace's initial data. If unset,
+                  it starts empty. Immutable.
                 properties:
                   restore:
                     description: |-
-                      Restore is the name of a MetaStoreRestore of mode Keyspace in the same namespace, which
-                      has to name this keyspace. Clients get the Secret once the restore is complete. If the
-                      cluster has data of an earlier object of this name, these stay, and nothing is restored.
+                      Restore is the name of a MetaStoreRestore with mode Keyspace in the same namespace, which must
+                      reference this keyspace. The Secret is created once the restore is complete. If the cluster has
+                      retained data under this name, that data is kept and nothing is restored.
                     maxLength: 50
                     minLength: 1
                     type: string
@@ -86,8 +85,8 @@ spec:
                 - restore
                 type: object
               clusterRef:
-                description: ClusterRef is the MetaStoreCluster that has the keyspace.
-                  It cannot be changed.
+                description: ClusterRef is the MetaStoreCluster that hosts the keyspace.
+                  Immutable.
                 properties:
                   name:
                     description: Name of the MetaStoreCluster.
@@ -96,82 +95,78 @@ spec:
                     type: string
                   namespace:
                     description: |-
-                      Namespace of the MetaStoreCluster; the namespace of this object when left out. The
-                      cluster has to allow this one in spec.keyspaces.allowedNamespaces.
+                      Namespace of the MetaStoreCluster. Defaults to this object's namespace, which the cluster must allow in
+                      spec.keyspaces.allowedNamespaces.
                     maxLength: 63
                     type: string
                 required:
                 - name
                 type: object
                 x-kubernetes-validations:
-                - messageExpression: '''clusterRef.name is %s and cannot become %s;
-                    make another keyspace and copy the data''.format([oldSelf.name,
+                - messageExpression: '''clusterRef.name is %s and cannot be changed
+                    to %s; create another keyspace and copy the data''.format([oldSelf.name,
                     self.name])'
                   rule: self == oldSelf
               deletionBackup:
-                description: |-
-                  DeletionBackup says where and how the last backup is made with deletionPolicy
-                  BackupThenDelete, which needs it.
+                description: DeletionBackup configures the final backup. Required
+                  with deletionPolicy BackupThenDelete.
                 properties:
                   activeDeadlineSeconds:
                     description: |-
-                      ActiveDeadlineSeconds is how long the backup may take, counted from its creation;
-                      3600 when left out. After that it fails.
+                      ActiveDeadlineSeconds is the time from creation after which an unfinished backup fails. Defaults to
+                      3600.
                     format: int64
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''activeDeadlineSeconds is %s; allowed is
-                        10 to 604800''.format([self])'
+                    - messageExpression: '''activeDeadlineSeconds is %s; must be between
+                        10 and 604800''.format([self])'
                       rule: self >= 10 && self <= 604800
                   backoffLimit:
-                    description: |-
-                      BackoffLimit is how often the backup is tried again after a failure that may pass;
-                      3 when left out.
+                    description: BackoffLimit is the number of retries after transient
+                      failures. Defaults to 3.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''backoffLimit is %s; allowed is 0 to 20''.format([self])'
+                    - messageExpression: '''backoffLimit is %s; must be between 0
+                        and 20''.format([self])'
                       rule: self >= 0 && self <= 20
                   compression:
-                    description: Compression of the stored backup; Zstd when left
-                      out.
+                    description: Compression of the artifact. Defaults to Zstd.
                     enum:
                     - Zstd
                     - None
                     type: string
                   destination:
                     description: |-
-                      BackupDestination is where backups are stored: in a volume or in a bucket of an
-                      S3-compatible store. Each backup gets its own folder there,
-                      NAMESPACE/CLUSTER/BACKUP/ID, so that several clusters can use one destination. For the
-                      backup of a keyspace alone, the name of the MetaStoreKeyspace takes the place of CLUSTER.
+                      BackupDestination is where backups are stored: a PVC or an S3-compatible bucket. Each backup has its own
+                      directory, NAMESPACE/CLUSTER/BACKUP/ID, so clusters can share a destination. For a keyspace backup, the
+                      name of the MetaStoreKeyspace replaces CLUSTER.
                     properties:
                       objectStore:
-                        description: ObjectStore stores backups in a bucket of an
-                          S3-compatible store.
+                        description: ObjectStore stores backups in an S3-compatible
+                          bucket.
                         properties:
                           addressingStyle:
                             description: |-
-                              AddressingStyle is where requests name the bucket: Path in the URL's path, Virtual in the
-                              host name. Auto, the default, chooses by the endpoint.
+                              AddressingStyle selects path-style (Path) or virtual-hosted-style (Virtual) requests. Auto (default)
+                              chooses based on the endpoint.
                             enum:
                             - Auto
                             - Path
                             - Virtual
                             type: string
                           bucket:
-                            description: Bucket is the name of the bucket. It has
-                              to exist.
+                            description: Bucket is the name of an existing bucket.
                             maxLength: 63
                             type: string
                             x-kubernetes-validations:
-                            - messageExpression: '''bucket is %s; allowed are 3 to
-                                63 lower-case letters, digits, dots and dashes''.format([self])'
+                            - messageExpression: '''bucket is %s; must be 3 to 63
+                                lower-case letters, digits, dots and dashes''.format([self])'
                               rule: self.matches('^[a-z0-9][a-z0-9.-]+[a-z0-9]$')
                           caSecretRef:
                             description: |-
-                              CASecretRef is a Secret whose ca.crt has the authority that signed the store's
-                              certificate; left out, the public authorities are trusted.
+                              CASecretRef references a Secret whose ca.crt verifies the object store's certificate. Defaults to the
+                              public CAs.
                             properties:
                               name:
                                 description: Name of the Secret.
@@ -183,9 +178,8 @@ spec:
                             type: object
                           credentialsSecretRef:
                             description: |-
-                              CredentialsSecretRef is a Secret with the keys access-key-id and secret-access-key.
-                              Temporary credentials have a session-token, too. Left out, the role of the service
-                              account is used.
+                              CredentialsSecretRef references a Secret with the keys access-key-id, secret-access-key and, for
+                              temporary credentials, session-token. If unset, the service account's role is used.
                             properties:
                               name:
                                 description: Name of the Secret.
@@ -196,62 +190,61 @@ spec:
                             - name
                             type: object
                           endpoint:
-                            description: Endpoint is the URL of the store.
+                            description: Endpoint is the URL of the object store.
                             maxLength: 512
                             type: string
                             x-kubernetes-validations:
-                            - messageExpression: '''endpoint is %s; allowed is a URL
+                            - messageExpression: '''endpoint is %s; must be a URL
                                 such as https://s3.example.org or http://minio.storage.svc:9000''.format([self])'
                               rule: self.matches('^https?://[A-Za-z0-9.-]+(:[0-9]+)?/?$')
                           kmsKeyID:
                             description: KMSKeyID is the ID, alias or ARN of the key
-                              for aws:kms. Left out, the store chooses the key.
+                              for aws:kms. If unset, the object store chooses.
                             maxLength: 2048
                             type: string
                             x-kubernetes-validations:
-                            - messageExpression: '''kmsKeyID is %s; allowed is the
-                                ID, alias or ARN of a key, such as alias/backups''.format([self])'
+                            - messageExpression: '''kmsKeyID is %s; must be the ID,
+                                alias or ARN of a key, such as alias/backups''.format([self])'
                               rule: self.matches('^[A-Za-z0-9:/_.@+=-]+$')
                           prefix:
-                            description: |-
-                              Prefix is the folder in the bucket that backups go into; the top of the bucket
-                              when left out.
+                            description: Prefix is the key prefix for backups within
+                              the bucket. Defaults to none.
                             maxLength: 256
                             type: string
                             x-kubernetes-validations:
-                            - messageExpression: '''prefix is %s; allowed is a relative
+                            - messageExpression: '''prefix is %s; must be a relative
                                 path of letters, digits, dots, dashes and underscores,
                                 such as backups/store''.format([self])'
                               rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
                                 && !self.matches('(^|/)[.][.]?(/|$)')
                           proxy:
                             description: |-
-                              Proxy is the proxy through which Jobs and the archiver reach the store and STS. Connections
-                              to members never use it.
+                              Proxy is the proxy through which Jobs and the archiver reach the object store and STS. It is never used
+                              for members.
                             properties:
                               noProxy:
                                 description: |-
-                                  NoProxy is a comma-separated list of hosts, domains and CIDRs that are reached directly.
-                                  Names that end in .svc always are.
+                                  NoProxy is a comma-separated list of hosts, domains and CIDRs that bypass the proxy. Names ending in
+                                  .svc always do.
                                 maxLength: 4096
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''proxy.noProxy is %s; allowed
-                                    is a list such as .example.org,10.0.0.0/8''.format([self])'
+                                - messageExpression: '''proxy.noProxy is %s; must
+                                    be a list such as .example.org,10.0.0.0/8''.format([self])'
                                   rule: self.matches('^[][A-Za-z0-9.:/*_, -]*$')
                               url:
                                 description: URL of the proxy, such as http://proxy.example.org:3128.
                                 maxLength: 512
                                 type: string
                                 x-kubernetes-validations:
-                                - message: proxy.url is not valid; allowed is a URL
-                                    such as http://proxy.example.org:3128, and one
-                                    with credentials belongs in urlSecretRef
+                                - message: proxy.url is not valid; must be a URL such
+                                    as http://proxy.example.org:3128; use urlSecretRef
+                                    for a URL with credentials
                                   rule: self.matches('^(https?|socks5h?)://([A-Za-z0-9.-]+|[[][0-9A-Fa-f:.]+[]])(:[0-9]+)?/?$')
                               urlSecretRef:
                                 description: |-
-                                  URLSecretRef is a Secret whose key proxy-url has the URL, for a proxy that requires
-                                  credentials: http://USER:PASSWORD@HOST:PORT.
+                                  URLSecretRef references a Secret with the URL under the key proxy-url, for a proxy with credentials:
+                                  http://USER:PASSWORD@HOST:PORT.
                                 properties:
                                   name:
                                     description: Name of the Secret.
@@ -263,33 +256,32 @@ spec:
                                 type: object
                             type: object
                             x-kubernetes-validations:
-                            - messageExpression: '''proxy has %s; allowed is exactly
+                            - messageExpression: '''proxy has %s; must have exactly
                                 one of url and urlSecretRef''.format([has(self.url)
                                 ? ''url and urlSecretRef'' : ''neither''])'
                               rule: has(self.url) != has(self.urlSecretRef)
                           region:
-                            description: Region of the bucket; left out, the store
-                              is asked for it.
+                            description: Region of the bucket. Detected automatically
+                              if unset.
                             maxLength: 63
                             type: string
                             x-kubernetes-validations:
-                            - messageExpression: '''region is %s; allowed are letters,
-                                digits and dashes, such as eu-central-1''.format([self])'
+                            - messageExpression: '''region is %s; must consist of
+                                letters, digits and dashes, such as eu-central-1''.format([self])'
                               rule: self.matches('^[A-Za-z0-9-]*$')
                           serverSideEncryption:
                             description: |-
-                              ServerSideEncryption asks the store to encrypt uploaded objects: AES256 is SSE-S3, and
-                              aws:kms is SSE-KMS. Left out, the bucket's default applies.
+                              ServerSideEncryption makes the object store encrypt uploads: AES256 for SSE-S3, or aws:kms for SSE-KMS.
+                              Defaults to the bucket's setting.
                             enum:
                             - AES256
                             - aws:kms
                             type: string
                           serviceAccountName:
                             description: |-
-                              ServiceAccountName is the service account of the pods that use the bucket. On
-                              Amazon's EKS, it can have a role with access to the bucket. Left out, it is the
-                              service account of the cluster's podTemplate, or the namespace's default one for the
-                              backup of a keyspace alone.
+                              ServiceAccountName is the service account of the pods that access the bucket. On Amazon EKS, it can
+                              have an IAM role for the bucket. Defaults to the one in the cluster's podTemplate, or for a keyspace
+                              backup to the namespace's default.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -299,16 +291,16 @@ spec:
                         type: object
                         x-kubernetes-validations:
                         - message: an object store has neither credentialsSecretRef
-                            nor serviceAccountName; one of them is needed
+                            nor serviceAccountName; one of them is required
                           rule: has(self.credentialsSecretRef) || has(self.serviceAccountName)
                         - fieldPath: .kmsKeyID
-                          message: kmsKeyID is set; it is allowed with serverSideEncryption
-                            aws:kms only
+                          message: kmsKeyID is set; it requires serverSideEncryption
+                            aws:kms
                           rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption)
                             && self.serverSideEncryption == ''aws:kms'''
                       pvc:
-                        description: PVC stores backups in a volume of the backup's
-                          own namespace.
+                        description: PVC stores backups on a volume in the backup's
+                          namespace.
                         properties:
                           claimName:
                             description: ClaimName is the name of the PersistentVolumeClaim.
@@ -316,7 +308,7 @@ spec:
                             minLength: 1
                             type: string
                           create:
-                            description: Create makes the claim if it does not exist.
+                            description: Create creates the PVC if it does not exist.
                               The operator never deletes it.
                             properties:
                               size:
@@ -327,13 +319,13 @@ spec:
                                 pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                                 x-kubernetes-int-or-string: true
                                 x-kubernetes-validations:
-                                - messageExpression: '''create.size is %s; allowed
-                                    is 1Mi or more''.format([self])'
+                                - messageExpression: '''create.size is %s; must be
+                                    at least 1Mi''.format([self])'
                                   rule: quantity(string(self)).compareTo(quantity('1Mi'))
                                     >= 0
                               storageClassName:
-                                description: StorageClassName of the volume; left
-                                  out, Kubernetes' default class.
+                                description: StorageClassName of the volume. Defaults
+                                  to the default StorageClass.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -341,13 +333,12 @@ spec:
                             - size
                             type: object
                           subPath:
-                            description: |-
-                              SubPath is the folder in the volume that backups go into; the top of the volume
-                              when left out.
+                            description: SubPath is the directory for backups within
+                              the volume. Defaults to the root.
                             maxLength: 256
                             type: string
                             x-kubernetes-validations:
-                            - messageExpression: '''subPath is %s; allowed is a relative
+                            - messageExpression: '''subPath is %s; must be a relative
                                 path of letters, digits, dots, dashes and underscores,
                                 such as backups/store''.format([self])'
                               rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
@@ -357,18 +348,17 @@ spec:
                         type: object
                     type: object
                     x-kubernetes-validations:
-                    - messageExpression: '''a destination has %s; allowed is exactly
+                    - messageExpression: '''a destination has %s; must have exactly
                         one of pvc and objectStore''.format([has(self.pvc) ? ''pvc
                         and objectStore'' : ''neither''])'
                       rule: has(self.pvc) != has(self.objectStore)
                   encryption:
-                    description: Encryption of the stored backup; none when left out.
+                    description: Encryption of the artifact. Defaults to none.
                     properties:
                       secretRef:
                         description: |-
-                          SecretRef is a Secret with age keys. Making a backup needs the key recipients,
-                          with one age recipient a line. Reading it needs the key identity: for restores,
-                          and for backups with verify RestoreTest.
+                          SecretRef references a Secret with age keys. Backups need the key recipients, with one age recipient
+                          per line. Restores, and backups with verify RestoreTest, need the key identity.
                         properties:
                           name:
                             description: Name of the Secret.
@@ -382,9 +372,8 @@ spec:
                     - secretRef
                     type: object
                   resources:
-                    description: |-
-                      Resources are the requests and limits of the container that makes the backup; none
-                      when left out.
+                    description: Resources are the requests and limits of the backup
+                      container. Defaults to none.
                     properties:
                       limits:
                         additionalProperties:
@@ -393,7 +382,8 @@ spec:
                           - type: string
                           pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                           x-kubernetes-int-or-string: true
-                        description: Limits are the most that the container may use.
+                        description: Limits are the maximum resources that the container
+                          may use.
                         maxProperties: 16
                         type: object
                       requests:
@@ -403,37 +393,36 @@ spec:
                           - type: string
                           pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                           x-kubernetes-int-or-string: true
-                        description: Requests are what Kubernetes reserves for the
-                          container.
+                        description: Requests are the resources reserved for the container.
                         maxProperties: 16
                         type: object
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .requests
-                      messageExpression: '''resources.requests.memory is %s; allowed
-                        is at most resources.limits.memory, which is %s''.format([self.requests[''memory''],
+                      messageExpression: '''resources.requests.memory is %s; must
+                        be at most resources.limits.memory, which is %s''.format([self.requests[''memory''],
                         self.limits[''memory'']])'
                       rule: '!has(self.limits) || !has(self.requests) || !(''memory''
                         in self.limits) || !(''memory'' in self.requests) || quantity(string(self.requests[''memory''])).compareTo(quantity(string(self.limits[''memory''])))
                         <= 0'
                     - fieldPath: .requests
-                      messageExpression: '''resources.requests.cpu is %s; allowed
-                        is at most resources.limits.cpu, which is %s''.format([self.requests[''cpu''],
+                      messageExpression: '''resources.requests.cpu is %s; must be
+                        at most resources.limits.cpu, which is %s''.format([self.requests[''cpu''],
                         self.limits[''cpu'']])'
                       rule: '!has(self.limits) || !has(self.requests) || !(''cpu''
                         in self.limits) || !(''cpu'' in self.requests) || quantity(string(self.requests[''cpu''])).compareTo(quantity(string(self.limits[''cpu''])))
                         <= 0'
                     - fieldPath: .limits
-                      messageExpression: '''resources.limits.memory is %s; allowed
-                        is 128Mi or more''.format([self.limits[''memory'']])'
+                      messageExpression: '''resources.limits.memory is %s; must be
+                        at least 128Mi''.format([self.limits[''memory'']])'
                       rule: '!has(self.limits) || !(''memory'' in self.limits) ||
                         quantity(string(self.limits[''memory''])).compareTo(quantity(''128Mi''))
                         >= 0'
                   verify:
                     description: |-
-                      Verify says how the backup is checked before it counts as complete. Checksum, the
-                      default, reads what was stored once more and compares checksums. RestoreTest also
-                      starts a temporary server from it and compares hashes.
+                      Verify is how the backup is verified before it is marked complete. Checksum (default) reads the
+                      artifact back and compares checksums. RestoreTest also starts a temporary server from it and compares
+                      hashes.
                     enum:
                     - Checksum
                     - RestoreTest
@@ -443,11 +432,10 @@ spec:
                 type: object
               deletionPolicy:
                 description: |-
-                  DeletionPolicy says what happens to the data when this object is deleted. Retain, the
-                  default, keeps them, and an object of the same name in the same namespace continues with
-                  them. Delete deletes them. BackupThenDelete deletes them after a last backup, which
-                  deletionBackup describes; if that fails, the object stays until you delete the failed
-                  MetaStoreBackup, which starts another one, or choose another policy.
+                  DeletionPolicy determines what happens to the data when this object is deleted. Retain (default) keeps
+                  it for a new object with the same name and namespace. Delete deletes it. BackupThenDelete deletes it
+                  after a final backup (see deletionBackup). If that backup fails, deletion is blocked until you delete
+                  the failed MetaStoreBackup to retry, or change the policy.
                 enum:
                 - Retain
                 - Delete
@@ -455,85 +443,86 @@ spec:
                 type: string
               history:
                 description: |-
-                  History is how long old values are kept, such as 10m or 1h30m; left out, as long as the
-                  cluster keeps its own, or ten minutes if it keeps all.
+                  History is how long old revisions are retained, such as 10m or 1h30m. Defaults to the cluster's
+                  retention, or 10m if it has no auto-compaction.
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
-                - messageExpression: '''history is %s; allowed is a duration of 1s
-                    or more, such as 10m or 1h30m''.format([self])'
+                - messageExpression: '''history is %s; must be a duration of 1s or
+                    more, such as 10m or 1h30m''.format([self])'
                   rule: self.matches('^([0-9]+(h|m|s))+$') && duration(self) >= duration('1s')
               quota:
                 anyOf:
                 - type: integer
                 - type: string
                 description: |-
-                  Quota is how large its data may grow; a quarter of the cluster's quota when left out.
-                  Beyond it, puts are refused until something is deleted or the quota is raised.
+                  Quota is the maximum data size. Above it, puts are rejected until data is deleted or the quota is
+                  raised. Defaults to 25% of the cluster's quota.
                 pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
-                - messageExpression: '''quota is %s; allowed is 1Mi or more''.format([self])'
+                - messageExpression: '''quota is %s; must be at least 1Mi''.format([self])'
                   rule: quantity(string(self)).compareTo(quantity('1Mi')) >= 0
               requestsPerSecond:
-                description: |-
-                  RequestsPerSecond is how many requests each member serves in a second; 2000 when left
-                  out. More of them wait.
+                description: RequestsPerSecond is the rate limit per member. Excess
+                  requests are delayed. Defaults to 2000.
                 format: int64
                 type: integer
                 x-kubernetes-validations:
-                - messageExpression: '''requestsPerSecond is %s; allowed is 1 to 1000000''.format([self])'
+                - messageExpression: '''requestsPerSecond is %s; must be between 1
+                    and 1000000''.format([self])'
                   rule: self >= 1 && self <= 1000000
               secretName:
                 description: |-
-                  SecretName is the Secret in this namespace that opens the keyspace, and nothing else; the
-                  name of this object with -keyspace at its end when left out. It cannot be changed.
+                  SecretName is the Secret in this namespace with credentials for this keyspace only. Defaults to this
+                  object's name followed by -keyspace. Immutable.
                 maxLength: 253
                 type: string
                 x-kubernetes-validations:
-                - messageExpression: '''secretName is %s; allowed are lower-case letters,
-                    digits, hyphens and dots''.format([self])'
+                - messageExpression: '''secretName is %s; must consist of lower-case
+                    letters, digits, hyphens and dots''.format([self])'
                   rule: self.matches('^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$')
               watchers:
-                description: Watchers is how many watchers each member serves; 10000
-                  when left out.
+                description: Watchers is the maximum number of watchers per member.
+                  Defaults to 10000.
                 format: int64
                 type: integer
                 x-kubernetes-validations:
-                - messageExpression: '''watchers is %s; allowed is 1 to 10000000''.format([self])'
+                - messageExpression: '''watchers is %s; must be between 1 and 10000000''.format([self])'
                   rule: self >= 1 && self <= 10000000
             required:
             - clusterRef
             type: object
             x-kubernetes-validations:
             - fieldPath: .secretName
-              messageExpression: '''secretName is %s and cannot become %s: clients
-                read the Secret of that name''.format([has(oldSelf.secretName) ? oldSelf.secretName
-                : ''not set'', has(self.secretName) ? self.secretName : ''unset''])'
+              messageExpression: '''secretName is %s and cannot be changed to %s:
+                clients read the Secret of that name''.format([has(oldSelf.secretName)
+                ? oldSelf.secretName : ''not set'', has(self.secretName) ? self.secretName
+                : ''unset''])'
               rule: has(self.secretName) == has(oldSelf.secretName) && (!has(self.secretName)
                 || self.secretName == oldSelf.secretName)
             - fieldPath: .bootstrap
               messageExpression: '''bootstrap %s and cannot be changed; to replace
-                the data, make a MetaStoreRestore that confirms the name of the keyspace''.format([has(oldSelf.bootstrap)
+                the data, create a MetaStoreRestore with confirmKeyspaceName''.format([has(oldSelf.bootstrap)
                 ? ''was set'' : ''was not set''])'
               rule: has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap)
                 || self.bootstrap == oldSelf.bootstrap)
             - fieldPath: .deletionPolicy
               messageExpression: '''deletionPolicy is %s but deletionBackup is not
-                set; it has to say where the last backup goes''.format([self.deletionPolicy])'
+                set; set it to configure the final backup''.format([self.deletionPolicy])'
               rule: '!has(self.deletionPolicy) || self.deletionPolicy != ''BackupThenDelete''
                 || has(self.deletionBackup)'
           status:
             default:
               observedGeneration: -1
             description: |-
-              Status is what the operator last reported. Until its first report
-              observedGeneration is -1, so that no tool takes the new object for ready.
+              Status is the observed state. observedGeneration is -1 until the first reconcile, so that tools do not
+              consider a new object ready.
             properties:
               conditions:
                 description: |-
-                  Conditions are Ready, Isolated, and while something is being done or is wrong, Reconciling
-                  and Stalled. The message of Ready says what the state is, and what the next step is.
+                  Conditions are Ready and Isolated, plus Reconciling or Stalled while they apply. The message of Ready
+                  gives the current state and the next step.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -594,28 +583,28 @@ spec:
                 x-kubernetes-list-type: map
               endpoints:
                 description: |-
-                  Endpoints are the addresses for clients. Each leads to all members, so one is enough. The
-                  first is for pods, the others are in the domains of spec.keyspaces.domains.
+                  Endpoints are the client URLs. Each routes to all members, so one is enough. The first is for pods; the
+                  others use spec.keyspaces.domains.
                 items:
                   type: string
                 type: array
                 x-kubernetes-list-type: atomic
               keyspace:
-                description: Keyspace is its name in the cluster, as `metastore keyspace
-                  list` shows it.
+                description: Keyspace is the name in the cluster, as shown by `metastore
+                  keyspace list`.
                 type: string
               observedGeneration:
                 description: ObservedGeneration is the generation of the spec that
-                  this status belongs to.
+                  this status reflects.
                 format: int64
                 type: integer
               quotaBytes:
-                description: QuotaBytes is how large they may grow.
+                description: QuotaBytes is the effective quota.
                 format: int64
                 type: integer
               revision:
                 description: |-
-                  Revision is its newest revision. It is reported with other changes, and otherwise every five
+                  Revision is the latest revision. It is updated with other status changes, and at least every five
                   minutes.
                 format: int64
                 type: integer
@@ -624,9 +613,8 @@ spec:
                   first endpoint.
                 type: string
               sizeBytes:
-                description: |-
-                  SizeBytes is how large its data are. It is reported anew when it has changed by a hundredth
-                  of the quota.
+                description: SizeBytes is the data size. It is updated when it changes
+                  by 1% of the quota.
                 format: int64
                 type: integer
             type: object
@@ -634,7 +622,7 @@ spec:
         - spec
         type: object
         x-kubernetes-validations:
-        - messageExpression: '''metadata.name is %s; allowed are at most 100 characters''.format([self.metadata.name])'
+        - messageExpression: '''metadata.name is %s; must be at most 100 characters''.format([self.metadata.name])'
           rule: size(self.metadata.name) <= 100
     served: true
     storage: true

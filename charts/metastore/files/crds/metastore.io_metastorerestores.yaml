@@ -50,8 +50,8 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          MetaStoreRestore fills a cluster or a keyspace from a backup, once. It always ends Complete or
-          Failed, unless it waits for something that a person has to bring.
+          MetaStoreRestore restores a cluster or keyspace from a backup, once. It ends as Complete or Failed, unless
+          it is waiting for user action.
         properties:
           apiVersion:
             description: |-
@@ -71,46 +71,42 @@ spec:
           metadata:
             type: object
           spec:
-            description: MetaStoreRestoreSpec says what is restored, and to which
-              cluster or keyspace.
+            description: MetaStoreRestoreSpec specifies the source and target of a
+              restore.
             properties:
               allowForeignCluster:
                 description: |-
-                  AllowForeignCluster allows a backup with another cluster ID than the cluster's: a
-                  backup of another cluster, or of this one before an earlier restore.
+                  AllowForeignCluster allows a backup with a different cluster ID: one from another cluster, or from this
+                  cluster before an earlier restore.
                 type: boolean
               clusterName:
                 description: |-
-                  ClusterName is the MetaStoreCluster to restore, in the same namespace. With mode
-                  NewCluster, you may create the restore before or after the cluster. All modes but
-                  Keyspace need it.
+                  ClusterName is the MetaStoreCluster to restore, in the same namespace. With mode NewCluster, you may
+                  create the restore before or after the cluster. Required except with mode Keyspace.
                 maxLength: 50
                 minLength: 1
                 type: string
               confirmClusterName:
                 description: |-
-                  ConfirmClusterName has to repeat clusterName with the modes InPlace and
-                  ForceNewCluster, since the cluster's present data are given up.
+                  ConfirmClusterName must equal clusterName with modes InPlace and ForceNewCluster, because they discard
+                  data.
                 maxLength: 50
                 type: string
               confirmKeyspaceName:
                 description: |-
-                  ConfirmKeyspaceName has to repeat keyspaceName, since the keyspace's present data are
-                  given up. It is not needed for a keyspace that begins with this restore
-                  (spec.bootstrap.restore).
+                  ConfirmKeyspaceName must equal keyspaceName, because the keyspace's current data is discarded. Not
+                  required if the keyspace references this restore in spec.bootstrap.restore.
                 maxLength: 100
                 type: string
               encryption:
                 description: |-
-                  Encryption is needed for an encrypted source: its Secret has the key identity.
-                  With source.backupRef and source.scheduleRef, the encryption of that object is used
-                  when left out.
+                  Encryption is required for an encrypted source; its Secret must have the key identity. With
+                  source.backupRef or source.scheduleRef, it defaults to that object's encryption.
                 properties:
                   secretRef:
                     description: |-
-                      SecretRef is a Secret with age keys. Making a backup needs the key recipients,
-                      with one age recipient a line. Reading it needs the key identity: for restores,
-                      and for backups with verify RestoreTest.
+                      SecretRef references a Secret with age keys. Backups need the key recipients, with one age recipient
+                      per line. Restores, and backups with verify RestoreTest, need the key identity.
                     properties:
                       name:
                         description: Name of the Secret.
@@ -132,12 +128,10 @@ spec:
                 type: string
               mode:
                 description: |-
-                  Mode NewCluster fills a new cluster that names this restore in
-                  spec.bootstrap.restore. InPlace stops a cluster and replaces its data with the
-                  backup's; the old data stay on the volumes until the restored cluster serves.
-                  ForceNewCluster reads no backup: it starts a cluster that has lost its quorum anew
-                  from the best member that is left. Keyspace replaces the contents of one keyspace, while
-                  its clients and those of all others are served.
+                  Mode NewCluster initializes a new cluster that references this restore in spec.bootstrap.restore.
+                  InPlace stops a cluster and replaces its data; the old data stays on the volumes until the restored
+                  cluster serves. ForceNewCluster recovers from quorum loss using the most up-to-date surviving member
+                  instead of a backup. Keyspace replaces the contents of one keyspace, while all keyspaces keep serving.
                 enum:
                 - NewCluster
                 - InPlace
@@ -146,36 +140,34 @@ spec:
                 type: string
               preRestoreBackup:
                 description: |-
-                  PreRestoreBackup makes a backup of the present data before a restore with mode
-                  InPlace, and stores it here. If that backup fails, the restore does not begin. If
-                  the source is encrypted, so is this backup, and the Secret needs the key
-                  recipients, too.
+                  PreRestoreBackup is where the current data is backed up before an InPlace restore. If that backup
+                  fails, the restore does not start. If the source is encrypted, so is this backup, and the Secret also
+                  needs the key recipients.
                 properties:
                   objectStore:
-                    description: ObjectStore stores backups in a bucket of an S3-compatible
-                      store.
+                    description: ObjectStore stores backups in an S3-compatible bucket.
                     properties:
                       addressingStyle:
                         description: |-
-                          AddressingStyle is where requests name the bucket: Path in the URL's path, Virtual in the
-                          host name. Auto, the default, chooses by the endpoint.
+                          AddressingStyle selects path-style (Path) or virtual-hosted-style (Virtual) requests. Auto (default)
+                          chooses based on the endpoint.
                         enum:
                         - Auto
                         - Path
                         - Virtual
                         type: string
                       bucket:
-                        description: Bucket is the name of the bucket. It has to exist.
+                        description: Bucket is the name of an existing bucket.
                         maxLength: 63
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''bucket is %s; allowed are 3 to 63
-                            lower-case letters, digits, dots and dashes''.format([self])'
+                        - messageExpression: '''bucket is %s; must be 3 to 63 lower-case
+                            letters, digits, dots and dashes''.format([self])'
                           rule: self.matches('^[a-z0-9][a-z0-9.-]+[a-z0-9]$')
                       caSecretRef:
                         description: |-
-                          CASecretRef is a Secret whose ca.crt has the authority that signed the store's
-                          certificate; left out, the public authorities are trusted.
+                          CASecretRef references a Secret whose ca.crt verifies the object store's certificate. Defaults to the
+                          public CAs.
                         properties:
                           name:
                             description: Name of the Secret.
@@ -187,9 +179,8 @@ spec:
                         type: object
                       credentialsSecretRef:
                         description: |-
-                          CredentialsSecretRef is a Secret with the keys access-key-id and secret-access-key.
-                          Temporary credentials have a session-token, too. Left out, the role of the service
-                          account is used.
+                          CredentialsSecretRef references a Secret with the keys access-key-id, secret-access-key and, for
+                          temporary credentials, session-token. If unset, the service account's role is used.
                         properties:
                           name:
                             description: Name of the Secret.
@@ -200,62 +191,61 @@ spec:
                         - name
                         type: object
                       endpoint:
-                        description: Endpoint is the URL of the store.
+                        description: Endpoint is the URL of the object store.
                         maxLength: 512
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''endpoint is %s; allowed is a URL such
+                        - messageExpression: '''endpoint is %s; must be a URL such
                             as https://s3.example.org or http://minio.storage.svc:9000''.format([self])'
                           rule: self.matches('^https?://[A-Za-z0-9.-]+(:[0-9]+)?/?$')
                       kmsKeyID:
                         description: KMSKeyID is the ID, alias or ARN of the key for
-                          aws:kms. Left out, the store chooses the key.
+                          aws:kms. If unset, the object store chooses.
                         maxLength: 2048
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''kmsKeyID is %s; allowed is the ID,
-                            alias or ARN of a key, such as alias/backups''.format([self])'
+                        - messageExpression: '''kmsKeyID is %s; must be the ID, alias
+                            or ARN of a key, such as alias/backups''.format([self])'
                           rule: self.matches('^[A-Za-z0-9:/_.@+=-]+$')
                       prefix:
-                        description: |-
-                          Prefix is the folder in the bucket that backups go into; the top of the bucket
-                          when left out.
+                        description: Prefix is the key prefix for backups within the
+                          bucket. Defaults to none.
                         maxLength: 256
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''prefix is %s; allowed is a relative
-                            path of letters, digits, dots, dashes and underscores,
-                            such as backups/store''.format([self])'
+                        - messageExpression: '''prefix is %s; must be a relative path
+                            of letters, digits, dots, dashes and underscores, such
+                            as backups/store''.format([self])'
                           rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
                             && !self.matches('(^|/)[.][.]?(/|$)')
                       proxy:
                         description: |-
-                          Proxy is the proxy through which Jobs and the archiver reach the store and STS. Connections
-                          to members never use it.
+                          Proxy is the proxy through which Jobs and the archiver reach the object store and STS. It is never used
+                          for members.
                         properties:
                           noProxy:
                             description: |-
-                              NoProxy is a comma-separated list of hosts, domains and CIDRs that are reached directly.
-                              Names that end in .svc always are.
+                              NoProxy is a comma-separated list of hosts, domains and CIDRs that bypass the proxy. Names ending in
+                              .svc always do.
                             maxLength: 4096
                             type: string
                             x-kubernetes-validations:
-                            - messageExpression: '''proxy.noProxy is %s; allowed is
-                                a list such as .example.org,10.0.0.0/8''.format([self])'
+                            - messageExpression: '''proxy.noProxy is %s; must be a
+                                list such as .example.org,10.0.0.0/8''.format([self])'
                               rule: self.matches('^[][A-Za-z0-9.:/*_, -]*$')
                           url:
                             description: URL of the proxy, such as http://proxy.example.org:3128.
                             maxLength: 512
                             type: string
                             x-kubernetes-validations:
-                            - message: proxy.url is not valid; allowed is a URL such
-                                as http://proxy.example.org:3128, and one with credentials
-                                belongs in urlSecretRef
+                            - message: proxy.url is not valid; must be a URL such
+                                as http://proxy.example.org:3128; use urlSecretRef
+                                for a URL with credentials
                               rule: self.matches('^(https?|socks5h?)://([A-Za-z0-9.-]+|[[][0-9A-Fa-f:.]+[]])(:[0-9]+)?/?$')
                           urlSecretRef:
                             description: |-
-                              URLSecretRef is a Secret whose key proxy-url has the URL, for a proxy that requires
-                              credentials: http://USER:PASSWORD@HOST:PORT.
+                              URLSecretRef references a Secret with the URL under the key proxy-url, for a proxy with credentials:
+                              http://USER:PASSWORD@HOST:PORT.
                             properties:
                               name:
                                 description: Name of the Secret.
@@ -267,33 +257,32 @@ spec:
                             type: object
                         type: object
                         x-kubernetes-validations:
-                        - messageExpression: '''proxy has %s; allowed is exactly one
+                        - messageExpression: '''proxy has %s; must have exactly one
                             of url and urlSecretRef''.format([has(self.url) ? ''url
                             and urlSecretRef'' : ''neither''])'
                           rule: has(self.url) != has(self.urlSecretRef)
                       region:
-                        description: Region of the bucket; left out, the store is
-                          asked for it.
+                        description: Region of the bucket. Detected automatically
+                          if unset.
                         maxLength: 63
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''region is %s; allowed are letters,
+                        - messageExpression: '''region is %s; must consist of letters,
                             digits and dashes, such as eu-central-1''.format([self])'
                           rule: self.matches('^[A-Za-z0-9-]*$')
                       serverSideEncryption:
                         description: |-
-                          ServerSideEncryption asks the store to encrypt uploaded objects: AES256 is SSE-S3, and
-                          aws:kms is SSE-KMS. Left out, the bucket's default applies.
+                          ServerSideEncryption makes the object store encrypt uploads: AES256 for SSE-S3, or aws:kms for SSE-KMS.
+                          Defaults to the bucket's setting.
                         enum:
                         - AES256
                         - aws:kms
                         type: string
                       serviceAccountName:
                         description: |-
-                          ServiceAccountName is the service account of the pods that use the bucket. On
-                          Amazon's EKS, it can have a role with access to the bucket. Left out, it is the
-                          service account of the cluster's podTemplate, or the namespace's default one for the
-                          backup of a keyspace alone.
+                          ServiceAccountName is the service account of the pods that access the bucket. On Amazon EKS, it can
+                          have an IAM role for the bucket. Defaults to the one in the cluster's podTemplate, or for a keyspace
+                          backup to the namespace's default.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -303,16 +292,14 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: an object store has neither credentialsSecretRef nor
-                        serviceAccountName; one of them is needed
+                        serviceAccountName; one of them is required
                       rule: has(self.credentialsSecretRef) || has(self.serviceAccountName)
                     - fieldPath: .kmsKeyID
-                      message: kmsKeyID is set; it is allowed with serverSideEncryption
-                        aws:kms only
+                      message: kmsKeyID is set; it requires serverSideEncryption aws:kms
                       rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption)
                         && self.serverSideEncryption == ''aws:kms'''
                   pvc:
-                    description: PVC stores backups in a volume of the backup's own
-                      namespace.
+                    description: PVC stores backups on a volume in the backup's namespace.
                     properties:
                       claimName:
                         description: ClaimName is the name of the PersistentVolumeClaim.
@@ -320,7 +307,7 @@ spec:
                         minLength: 1
                         type: string
                       create:
-                        description: Create makes the claim if it does not exist.
+                        description: Create creates the PVC if it does not exist.
                           The operator never deletes it.
                         properties:
                           size:
@@ -331,13 +318,13 @@ spec:
                             pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
-                            - messageExpression: '''create.size is %s; allowed is
-                                1Mi or more''.format([self])'
+                            - messageExpression: '''create.size is %s; must be at
+                                least 1Mi''.format([self])'
                               rule: quantity(string(self)).compareTo(quantity('1Mi'))
                                 >= 0
                           storageClassName:
-                            description: StorageClassName of the volume; left out,
-                              Kubernetes' default class.
+                            description: StorageClassName of the volume. Defaults
+                              to the default StorageClass.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -345,13 +332,12 @@ spec:
                         - size
                         type: object
                       subPath:
-                        description: |-
-                          SubPath is the folder in the volume that backups go into; the top of the volume
-                          when left out.
+                        description: SubPath is the directory for backups within the
+                          volume. Defaults to the root.
                         maxLength: 256
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''subPath is %s; allowed is a relative
+                        - messageExpression: '''subPath is %s; must be a relative
                             path of letters, digits, dots, dashes and underscores,
                             such as backups/store''.format([self])'
                           rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
@@ -361,64 +347,62 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - messageExpression: '''a destination has %s; allowed is exactly one
+                - messageExpression: '''a destination has %s; must have exactly one
                     of pvc and objectStore''.format([has(self.pvc) ? ''pvc and objectStore''
                     : ''neither''])'
                   rule: has(self.pvc) != has(self.objectStore)
               revisionBump:
                 description: |-
-                  RevisionBump is added to the backup's revision, and older revisions count as
-                  compacted; 1000000000 when left out. Clients that watched the old cluster then
-                  never see revisions go back. 0 keeps revision and history, and is not allowed with
-                  mode InPlace. With that mode, the operator raises the bump if a keyspace other than
-                  default could otherwise go back.
+                  RevisionBump is added to the backup's revision, and older revisions are marked as compacted, so that
+                  clients of the old cluster never see the revision decrease. 0 keeps the revision and history, and is
+                  not allowed with mode InPlace. In that mode, the operator raises the bump if a non-default keyspace's
+                  revision could otherwise decrease. Defaults to 1000000000.
                 format: int64
                 type: integer
                 x-kubernetes-validations:
-                - messageExpression: '''revisionBump is %s; allowed is 0 to 1000000000000''.format([self])'
+                - messageExpression: '''revisionBump is %s; must be between 0 and
+                    1000000000000''.format([self])'
                   rule: self >= 0 && self <= 1000000000000
               source:
-                description: Source is the backup to restore. All modes but ForceNewCluster
-                  need it.
+                description: Source is the backup to restore. Required except with
+                  mode ForceNewCluster.
                 properties:
                   artifact:
                     description: |-
-                      Artifact is a stored backup that has no MetaStoreBackup in this namespace. With until, it is
-                      an archive of changes.
+                      Artifact is a stored backup that has no MetaStoreBackup in this namespace. With until, it is a change
+                      archive.
                     properties:
                       destination:
                         description: |-
-                          BackupDestination is where backups are stored: in a volume or in a bucket of an
-                          S3-compatible store. Each backup gets its own folder there,
-                          NAMESPACE/CLUSTER/BACKUP/ID, so that several clusters can use one destination. For the
-                          backup of a keyspace alone, the name of the MetaStoreKeyspace takes the place of CLUSTER.
+                          BackupDestination is where backups are stored: a PVC or an S3-compatible bucket. Each backup has its own
+                          directory, NAMESPACE/CLUSTER/BACKUP/ID, so clusters can share a destination. For a keyspace backup, the
+                          name of the MetaStoreKeyspace replaces CLUSTER.
                         properties:
                           objectStore:
-                            description: ObjectStore stores backups in a bucket of
-                              an S3-compatible store.
+                            description: ObjectStore stores backups in an S3-compatible
+                              bucket.
                             properties:
                               addressingStyle:
                                 description: |-
-                                  AddressingStyle is where requests name the bucket: Path in the URL's path, Virtual in the
-                                  host name. Auto, the default, chooses by the endpoint.
+                                  AddressingStyle selects path-style (Path) or virtual-hosted-style (Virtual) requests. Auto (default)
+                                  chooses based on the endpoint.
                                 enum:
                                 - Auto
                                 - Path
                                 - Virtual
                                 type: string
                               bucket:
-                                description: Bucket is the name of the bucket. It
-                                  has to exist.
+                                description: Bucket is the name of an existing bucket.
                                 maxLength: 63
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''bucket is %s; allowed are
-                                    3 to 63 lower-case letters, digits, dots and dashes''.format([self])'
+                                - messageExpression: '''bucket is %s; must be 3 to
+                                    63 lower-case letters, digits, dots and dashes''.format([self])'
                                   rule: self.matches('^[a-z0-9][a-z0-9.-]+[a-z0-9]$')
                               caSecretRef:
                                 description: |-
-                                  CASecretRef is a Secret whose ca.crt has the authority that signed the store's
-                                  certificate; left out, the public authorities are trusted.
+                                  CASecretRef references a Secret whose ca.crt verifies the object store's certificate. Defaults to the
+                                  public CAs.
                                 properties:
                                   name:
                                     description: Name of the Secret.
@@ -430,9 +414,8 @@ spec:
                                 type: object
                               credentialsSecretRef:
                                 description: |-
-                                  CredentialsSecretRef is a Secret with the keys access-key-id and secret-access-key.
-                                  Temporary credentials have a session-token, too. Left out, the role of the service
-                                  account is used.
+                                  CredentialsSecretRef references a Secret with the keys access-key-id, secret-access-key and, for
+                                  temporary credentials, session-token. If unset, the service account's role is used.
                                 properties:
                                   name:
                                     description: Name of the Secret.
@@ -443,63 +426,61 @@ spec:
                                 - name
                                 type: object
                               endpoint:
-                                description: Endpoint is the URL of the store.
+                                description: Endpoint is the URL of the object store.
                                 maxLength: 512
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''endpoint is %s; allowed is
-                                    a URL such as https://s3.example.org or http://minio.storage.svc:9000''.format([self])'
+                                - messageExpression: '''endpoint is %s; must be a
+                                    URL such as https://s3.example.org or http://minio.storage.svc:9000''.format([self])'
                                   rule: self.matches('^https?://[A-Za-z0-9.-]+(:[0-9]+)?/?$')
                               kmsKeyID:
                                 description: KMSKeyID is the ID, alias or ARN of the
-                                  key for aws:kms. Left out, the store chooses the
-                                  key.
+                                  key for aws:kms. If unset, the object store chooses.
                                 maxLength: 2048
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''kmsKeyID is %s; allowed is
-                                    the ID, alias or ARN of a key, such as alias/backups''.format([self])'
+                                - messageExpression: '''kmsKeyID is %s; must be the
+                                    ID, alias or ARN of a key, such as alias/backups''.format([self])'
                                   rule: self.matches('^[A-Za-z0-9:/_.@+=-]+$')
                               prefix:
-                                description: |-
-                                  Prefix is the folder in the bucket that backups go into; the top of the bucket
-                                  when left out.
+                                description: Prefix is the key prefix for backups
+                                  within the bucket. Defaults to none.
                                 maxLength: 256
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''prefix is %s; allowed is a
-                                    relative path of letters, digits, dots, dashes
-                                    and underscores, such as backups/store''.format([self])'
+                                - messageExpression: '''prefix is %s; must be a relative
+                                    path of letters, digits, dots, dashes and underscores,
+                                    such as backups/store''.format([self])'
                                   rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
                                     && !self.matches('(^|/)[.][.]?(/|$)')
                               proxy:
                                 description: |-
-                                  Proxy is the proxy through which Jobs and the archiver reach the store and STS. Connections
-                                  to members never use it.
+                                  Proxy is the proxy through which Jobs and the archiver reach the object store and STS. It is never used
+                                  for members.
                                 properties:
                                   noProxy:
                                     description: |-
-                                      NoProxy is a comma-separated list of hosts, domains and CIDRs that are reached directly.
-                                      Names that end in .svc always are.
+                                      NoProxy is a comma-separated list of hosts, domains and CIDRs that bypass the proxy. Names ending in
+                                      .svc always do.
                                     maxLength: 4096
                                     type: string
                                     x-kubernetes-validations:
-                                    - messageExpression: '''proxy.noProxy is %s; allowed
-                                        is a list such as .example.org,10.0.0.0/8''.format([self])'
+                                    - messageExpression: '''proxy.noProxy is %s; must
+                                        be a list such as .example.org,10.0.0.0/8''.format([self])'
                                       rule: self.matches('^[][A-Za-z0-9.:/*_, -]*$')
                                   url:
                                     description: URL of the proxy, such as http://proxy.example.org:3128.
                                     maxLength: 512
                                     type: string
                                     x-kubernetes-validations:
-                                    - message: proxy.url is not valid; allowed is
-                                        a URL such as http://proxy.example.org:3128,
-                                        and one with credentials belongs in urlSecretRef
+                                    - message: proxy.url is not valid; must be a URL
+                                        such as http://proxy.example.org:3128; use
+                                        urlSecretRef for a URL with credentials
                                       rule: self.matches('^(https?|socks5h?)://([A-Za-z0-9.-]+|[[][0-9A-Fa-f:.]+[]])(:[0-9]+)?/?$')
                                   urlSecretRef:
                                     description: |-
-                                      URLSecretRef is a Secret whose key proxy-url has the URL, for a proxy that requires
-                                      credentials: http://USER:PASSWORD@HOST:PORT.
+                                      URLSecretRef references a Secret with the URL under the key proxy-url, for a proxy with credentials:
+                                      http://USER:PASSWORD@HOST:PORT.
                                     properties:
                                       name:
                                         description: Name of the Secret.
@@ -511,33 +492,32 @@ spec:
                                     type: object
                                 type: object
                                 x-kubernetes-validations:
-                                - messageExpression: '''proxy has %s; allowed is exactly
+                                - messageExpression: '''proxy has %s; must have exactly
                                     one of url and urlSecretRef''.format([has(self.url)
                                     ? ''url and urlSecretRef'' : ''neither''])'
                                   rule: has(self.url) != has(self.urlSecretRef)
                               region:
-                                description: Region of the bucket; left out, the store
-                                  is asked for it.
+                                description: Region of the bucket. Detected automatically
+                                  if unset.
                                 maxLength: 63
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''region is %s; allowed are
-                                    letters, digits and dashes, such as eu-central-1''.format([self])'
+                                - messageExpression: '''region is %s; must consist
+                                    of letters, digits and dashes, such as eu-central-1''.format([self])'
                                   rule: self.matches('^[A-Za-z0-9-]*$')
                               serverSideEncryption:
                                 description: |-
-                                  ServerSideEncryption asks the store to encrypt uploaded objects: AES256 is SSE-S3, and
-                                  aws:kms is SSE-KMS. Left out, the bucket's default applies.
+                                  ServerSideEncryption makes the object store encrypt uploads: AES256 for SSE-S3, or aws:kms for SSE-KMS.
+                                  Defaults to the bucket's setting.
                                 enum:
                                 - AES256
                                 - aws:kms
                                 type: string
                               serviceAccountName:
                                 description: |-
-                                  ServiceAccountName is the service account of the pods that use the bucket. On
-                                  Amazon's EKS, it can have a role with access to the bucket. Left out, it is the
-                                  service account of the cluster's podTemplate, or the namespace's default one for the
-                                  backup of a keyspace alone.
+                                  ServiceAccountName is the service account of the pods that access the bucket. On Amazon EKS, it can
+                                  have an IAM role for the bucket. Defaults to the one in the cluster's podTemplate, or for a keyspace
+                                  backup to the namespace's default.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -547,16 +527,16 @@ spec:
                             type: object
                             x-kubernetes-validations:
                             - message: an object store has neither credentialsSecretRef
-                                nor serviceAccountName; one of them is needed
+                                nor serviceAccountName; one of them is required
                               rule: has(self.credentialsSecretRef) || has(self.serviceAccountName)
                             - fieldPath: .kmsKeyID
-                              message: kmsKeyID is set; it is allowed with serverSideEncryption
-                                aws:kms only
+                              message: kmsKeyID is set; it requires serverSideEncryption
+                                aws:kms
                               rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption)
                                 && self.serverSideEncryption == ''aws:kms'''
                           pvc:
-                            description: PVC stores backups in a volume of the backup's
-                              own namespace.
+                            description: PVC stores backups on a volume in the backup's
+                              namespace.
                             properties:
                               claimName:
                                 description: ClaimName is the name of the PersistentVolumeClaim.
@@ -564,7 +544,7 @@ spec:
                                 minLength: 1
                                 type: string
                               create:
-                                description: Create makes the claim if it does not
+                                description: Create creates the PVC if it does not
                                   exist. The operator never deletes it.
                                 properties:
                                   size:
@@ -575,13 +555,13 @@ spec:
                                     pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                                     x-kubernetes-int-or-string: true
                                     x-kubernetes-validations:
-                                    - messageExpression: '''create.size is %s; allowed
-                                        is 1Mi or more''.format([self])'
+                                    - messageExpression: '''create.size is %s; must
+                                        be at least 1Mi''.format([self])'
                                       rule: quantity(string(self)).compareTo(quantity('1Mi'))
                                         >= 0
                                   storageClassName:
-                                    description: StorageClassName of the volume; left
-                                      out, Kubernetes' default class.
+                                    description: StorageClassName of the volume. Defaults
+                                      to the default StorageClass.
                                     maxLength: 253
                                     minLength: 1
                                     type: string
@@ -589,15 +569,14 @@ spec:
                                 - size
                                 type: object
                               subPath:
-                                description: |-
-                                  SubPath is the folder in the volume that backups go into; the top of the volume
-                                  when left out.
+                                description: SubPath is the directory for backups
+                                  within the volume. Defaults to the root.
                                 maxLength: 256
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''subPath is %s; allowed is
-                                    a relative path of letters, digits, dots, dashes
-                                    and underscores, such as backups/store''.format([self])'
+                                - messageExpression: '''subPath is %s; must be a relative
+                                    path of letters, digits, dots, dashes and underscores,
+                                    such as backups/store''.format([self])'
                                   rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
                                     && !self.matches('(^|/)[.][.]?(/|$)')
                             required:
@@ -605,27 +584,26 @@ spec:
                             type: object
                         type: object
                         x-kubernetes-validations:
-                        - messageExpression: '''a destination has %s; allowed is exactly
+                        - messageExpression: '''a destination has %s; must have exactly
                             one of pvc and objectStore''.format([has(self.pvc) ? ''pvc
                             and objectStore'' : ''neither''])'
                           rule: has(self.pvc) != has(self.objectStore)
                       name:
                         description: |-
-                          Name is the backup's folder below the destination's subPath or prefix:
-                          NAMESPACE/CLUSTER/BACKUP/ID. The ID can be left out if there is only one backup
-                          with these names. An archive of changes needs its whole name.
+                          Name is the backup's directory below the destination's subPath or prefix: NAMESPACE/CLUSTER/BACKUP/ID.
+                          ID may be omitted if only one backup matches. A change archive requires the full name.
                         maxLength: 512
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''artifact.name is %s; allowed is a
-                            relative path such as apps/store/nightly-1''.format([self])'
+                        - messageExpression: '''artifact.name is %s; must be a relative
+                            path such as apps/store/nightly-1''.format([self])'
                           rule: '!self.matches(''(^|/)[.]{0,2}(/|$)|[[:cntrl:]]'')'
                     required:
                     - destination
                     - name
                     type: object
                   backupRef:
-                    description: BackupRef is a MetaStoreBackup of the same namespace.
+                    description: BackupRef is a MetaStoreBackup in the same namespace.
                     properties:
                       name:
                         description: Name of the MetaStoreBackup.
@@ -642,37 +620,35 @@ spec:
                     properties:
                       destination:
                         description: |-
-                          BackupDestination is where backups are stored: in a volume or in a bucket of an
-                          S3-compatible store. Each backup gets its own folder there,
-                          NAMESPACE/CLUSTER/BACKUP/ID, so that several clusters can use one destination. For the
-                          backup of a keyspace alone, the name of the MetaStoreKeyspace takes the place of CLUSTER.
+                          BackupDestination is where backups are stored: a PVC or an S3-compatible bucket. Each backup has its own
+                          directory, NAMESPACE/CLUSTER/BACKUP/ID, so clusters can share a destination. For a keyspace backup, the
+                          name of the MetaStoreKeyspace replaces CLUSTER.
                         properties:
                           objectStore:
-                            description: ObjectStore stores backups in a bucket of
-                              an S3-compatible store.
+                            description: ObjectStore stores backups in an S3-compatible
+                              bucket.
                             properties:
                               addressingStyle:
                                 description: |-
-                                  AddressingStyle is where requests name the bucket: Path in the URL's path, Virtual in the
-                                  host name. Auto, the default, chooses by the endpoint.
+                                  AddressingStyle selects path-style (Path) or virtual-hosted-style (Virtual) requests. Auto (default)
+                                  chooses based on the endpoint.
                                 enum:
                                 - Auto
                                 - Path
                                 - Virtual
                                 type: string
                               bucket:
-                                description: Bucket is the name of the bucket. It
-                                  has to exist.
+                                description: Bucket is the name of an existing bucket.
                                 maxLength: 63
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''bucket is %s; allowed are
-                                    3 to 63 lower-case letters, digits, dots and dashes''.format([self])'
+                                - messageExpression: '''bucket is %s; must be 3 to
+                                    63 lower-case letters, digits, dots and dashes''.format([self])'
                                   rule: self.matches('^[a-z0-9][a-z0-9.-]+[a-z0-9]$')
                               caSecretRef:
                                 description: |-
-                                  CASecretRef is a Secret whose ca.crt has the authority that signed the store's
-                                  certificate; left out, the public authorities are trusted.
+                                  CASecretRef references a Secret whose ca.crt verifies the object store's certificate. Defaults to the
+                                  public CAs.
                                 properties:
                                   name:
                                     description: Name of the Secret.
@@ -684,9 +660,8 @@ spec:
                                 type: object
                               credentialsSecretRef:
                                 description: |-
-                                  CredentialsSecretRef is a Secret with the keys access-key-id and secret-access-key.
-                                  Temporary credentials have a session-token, too. Left out, the role of the service
-                                  account is used.
+                                  CredentialsSecretRef references a Secret with the keys access-key-id, secret-access-key and, for
+                                  temporary credentials, session-token. If unset, the service account's role is used.
                                 properties:
                                   name:
                                     description: Name of the Secret.
@@ -697,63 +672,61 @@ spec:
                                 - name
                                 type: object
                               endpoint:
-                                description: Endpoint is the URL of the store.
+                                description: Endpoint is the URL of the object store.
                                 maxLength: 512
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''endpoint is %s; allowed is
-                                    a URL such as https://s3.example.org or http://minio.storage.svc:9000''.format([self])'
+                                - messageExpression: '''endpoint is %s; must be a
+                                    URL such as https://s3.example.org or http://minio.storage.svc:9000''.format([self])'
                                   rule: self.matches('^https?://[A-Za-z0-9.-]+(:[0-9]+)?/?$')
                               kmsKeyID:
                                 description: KMSKeyID is the ID, alias or ARN of the
-                                  key for aws:kms. Left out, the store chooses the
-                                  key.
+                                  key for aws:kms. If unset, the object store chooses.
                                 maxLength: 2048
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''kmsKeyID is %s; allowed is
-                                    the ID, alias or ARN of a key, such as alias/backups''.format([self])'
+                                - messageExpression: '''kmsKeyID is %s; must be the
+                                    ID, alias or ARN of a key, such as alias/backups''.format([self])'
                                   rule: self.matches('^[A-Za-z0-9:/_.@+=-]+$')
                               prefix:
-                                description: |-
-                                  Prefix is the folder in the bucket that backups go into; the top of the bucket
-                                  when left out.
+                                description: Prefix is the key prefix for backups
+                                  within the bucket. Defaults to none.
                                 maxLength: 256
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''prefix is %s; allowed is a
-                                    relative path of letters, digits, dots, dashes
-                                    and underscores, such as backups/store''.format([self])'
+                                - messageExpression: '''prefix is %s; must be a relative
+                                    path of letters, digits, dots, dashes and underscores,
+                                    such as backups/store''.format([self])'
                                   rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
                                     && !self.matches('(^|/)[.][.]?(/|$)')
                               proxy:
                                 description: |-
-                                  Proxy is the proxy through which Jobs and the archiver reach the store and STS. Connections
-                                  to members never use it.
+                                  Proxy is the proxy through which Jobs and the archiver reach the object store and STS. It is never used
+                                  for members.
                                 properties:
                                   noProxy:
                                     description: |-
-                                      NoProxy is a comma-separated list of hosts, domains and CIDRs that are reached directly.
-                                      Names that end in .svc always are.
+                                      NoProxy is a comma-separated list of hosts, domains and CIDRs that bypass the proxy. Names ending in
+                                      .svc always do.
                                     maxLength: 4096
                                     type: string
                                     x-kubernetes-validations:
-                                    - messageExpression: '''proxy.noProxy is %s; allowed
-                                        is a list such as .example.org,10.0.0.0/8''.format([self])'
+                                    - messageExpression: '''proxy.noProxy is %s; must
+                                        be a list such as .example.org,10.0.0.0/8''.format([self])'
                                       rule: self.matches('^[][A-Za-z0-9.:/*_, -]*$')
                                   url:
                                     description: URL of the proxy, such as http://proxy.example.org:3128.
                                     maxLength: 512
                                     type: string
                                     x-kubernetes-validations:
-                                    - message: proxy.url is not valid; allowed is
-                                        a URL such as http://proxy.example.org:3128,
-                                        and one with credentials belongs in urlSecretRef
+                                    - message: proxy.url is not valid; must be a URL
+                                        such as http://proxy.example.org:3128; use
+                                        urlSecretRef for a URL with credentials
                                       rule: self.matches('^(https?|socks5h?)://([A-Za-z0-9.-]+|[[][0-9A-Fa-f:.]+[]])(:[0-9]+)?/?$')
                                   urlSecretRef:
                                     description: |-
-                                      URLSecretRef is a Secret whose key proxy-url has the URL, for a proxy that requires
-                                      credentials: http://USER:PASSWORD@HOST:PORT.
+                                      URLSecretRef references a Secret with the URL under the key proxy-url, for a proxy with credentials:
+                                      http://USER:PASSWORD@HOST:PORT.
                                     properties:
                                       name:
                                         description: Name of the Secret.
@@ -765,33 +738,32 @@ spec:
                                     type: object
                                 type: object
                                 x-kubernetes-validations:
-                                - messageExpression: '''proxy has %s; allowed is exactly
+                                - messageExpression: '''proxy has %s; must have exactly
                                     one of url and urlSecretRef''.format([has(self.url)
                                     ? ''url and urlSecretRef'' : ''neither''])'
                                   rule: has(self.url) != has(self.urlSecretRef)
                               region:
-                                description: Region of the bucket; left out, the store
-                                  is asked for it.
+                                description: Region of the bucket. Detected automatically
+                                  if unset.
                                 maxLength: 63
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''region is %s; allowed are
-                                    letters, digits and dashes, such as eu-central-1''.format([self])'
+                                - messageExpression: '''region is %s; must consist
+                                    of letters, digits and dashes, such as eu-central-1''.format([self])'
                                   rule: self.matches('^[A-Za-z0-9-]*$')
                               serverSideEncryption:
                                 description: |-
-                                  ServerSideEncryption asks the store to encrypt uploaded objects: AES256 is SSE-S3, and
-                                  aws:kms is SSE-KMS. Left out, the bucket's default applies.
+                                  ServerSideEncryption makes the object store encrypt uploads: AES256 for SSE-S3, or aws:kms for SSE-KMS.
+                                  Defaults to the bucket's setting.
                                 enum:
                                 - AES256
                                 - aws:kms
                                 type: string
                               serviceAccountName:
                                 description: |-
-                                  ServiceAccountName is the service account of the pods that use the bucket. On
-                                  Amazon's EKS, it can have a role with access to the bucket. Left out, it is the
-                                  service account of the cluster's podTemplate, or the namespace's default one for the
-                                  backup of a keyspace alone.
+                                  ServiceAccountName is the service account of the pods that access the bucket. On Amazon EKS, it can
+                                  have an IAM role for the bucket. Defaults to the one in the cluster's podTemplate, or for a keyspace
+                                  backup to the namespace's default.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -801,16 +773,16 @@ spec:
                             type: object
                             x-kubernetes-validations:
                             - message: an object store has neither credentialsSecretRef
-                                nor serviceAccountName; one of them is needed
+                                nor serviceAccountName; one of them is required
                               rule: has(self.credentialsSecretRef) || has(self.serviceAccountName)
                             - fieldPath: .kmsKeyID
-                              message: kmsKeyID is set; it is allowed with serverSideEncryption
-                                aws:kms only
+                              message: kmsKeyID is set; it requires serverSideEncryption
+                                aws:kms
                               rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption)
                                 && self.serverSideEncryption == ''aws:kms'''
                           pvc:
-                            description: PVC stores backups in a volume of the backup's
-                              own namespace.
+                            description: PVC stores backups on a volume in the backup's
+                              namespace.
                             properties:
                               claimName:
                                 description: ClaimName is the name of the PersistentVolumeClaim.
@@ -818,7 +790,7 @@ spec:
                                 minLength: 1
                                 type: string
                               create:
-                                description: Create makes the claim if it does not
+                                description: Create creates the PVC if it does not
                                   exist. The operator never deletes it.
                                 properties:
                                   size:
@@ -829,13 +801,13 @@ spec:
                                     pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                                     x-kubernetes-int-or-string: true
                                     x-kubernetes-validations:
-                                    - messageExpression: '''create.size is %s; allowed
-                                        is 1Mi or more''.format([self])'
+                                    - messageExpression: '''create.size is %s; must
+                                        be at least 1Mi''.format([self])'
                                       rule: quantity(string(self)).compareTo(quantity('1Mi'))
                                         >= 0
                                   storageClassName:
-                                    description: StorageClassName of the volume; left
-                                      out, Kubernetes' default class.
+                                    description: StorageClassName of the volume. Defaults
+                                      to the default StorageClass.
                                     maxLength: 253
                                     minLength: 1
                                     type: string
@@ -843,15 +815,14 @@ spec:
                                 - size
                                 type: object
                               subPath:
-                                description: |-
-                                  SubPath is the folder in the volume that backups go into; the top of the volume
-                                  when left out.
+                                description: SubPath is the directory for backups
+                                  within the volume. Defaults to the root.
                                 maxLength: 256
                                 type: string
                                 x-kubernetes-validations:
-                                - messageExpression: '''subPath is %s; allowed is
-                                    a relative path of letters, digits, dots, dashes
-                                    and underscores, such as backups/store''.format([self])'
+                                - messageExpression: '''subPath is %s; must be a relative
+                                    path of letters, digits, dots, dashes and underscores,
+                                    such as backups/store''.format([self])'
                                   rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
                                     && !self.matches('(^|/)[.][.]?(/|$)')
                             required:
@@ -859,7 +830,7 @@ spec:
                             type: object
                         type: object
                         x-kubernetes-validations:
-                        - messageExpression: '''a destination has %s; allowed is exactly
+                        - messageExpression: '''a destination has %s; must have exactly
                             one of pvc and objectStore''.format([has(self.pvc) ? ''pvc
                             and objectStore'' : ''neither''])'
                           rule: has(self.pvc) != has(self.objectStore)
@@ -869,8 +840,8 @@ spec:
                         maxLength: 512
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''etcdSnapshot.file is %s; allowed is
-                            a relative path such as etcd/snapshot.db''.format([self])'
+                        - messageExpression: '''etcdSnapshot.file is %s; must be a
+                            relative path such as etcd/snapshot.db''.format([self])'
                           rule: '!self.matches(''(^|/)[.]{0,2}(/|$)|[[:cntrl:]]'')'
                     required:
                     - destination
@@ -878,8 +849,8 @@ spec:
                     type: object
                   scheduleRef:
                     description: |-
-                      ScheduleRef is a MetaStoreBackupSchedule of the same namespace that has spec.changes. Its
-                      archive of changes is restored, to the moment in until.
+                      ScheduleRef is a MetaStoreBackupSchedule with spec.changes in the same namespace. Its change archive is
+                      restored to the point in until.
                     properties:
                       name:
                         description: Name of the MetaStoreBackupSchedule.
@@ -891,7 +862,7 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - messageExpression: '''source has %s of them; allowed is exactly
+                - messageExpression: '''source has %s fields set; must have exactly
                     one of backupRef, scheduleRef, artifact and etcdSnapshot''.format([[has(self.backupRef),
                     has(self.scheduleRef), has(self.artifact), has(self.etcdSnapshot)].filter(x,
                     x).size()])'
@@ -899,30 +870,28 @@ spec:
                     has(self.etcdSnapshot)].filter(x, x).size() == 1'
               sourceKeyspace:
                 description: |-
-                  SourceKeyspace is the keyspace of the backup that is restored with mode Keyspace, by its
-                  name in the cluster, as `metastore keyspace list` shows it. Left out, it is the one that
-                  is restored, or the only one of a backup that has no others.
+                  SourceKeyspace is the keyspace in the backup to restore with mode Keyspace, by the name that `metastore
+                  keyspace list` shows. Defaults to the target keyspace, or to the backup's only keyspace.
                 maxLength: 63
                 type: string
                 x-kubernetes-validations:
-                - messageExpression: '''sourceKeyspace is %s; allowed are lower-case
+                - messageExpression: '''sourceKeyspace is %s; must consist of lower-case
                     letters, digits and hyphens''.format([self])'
                   rule: self.matches('^[a-z0-9]([a-z0-9-]*[a-z0-9])?$')
               until:
                 description: |-
-                  Until is the moment to go back to. Left out, source.scheduleRef is restored to its newest
-                  moment. With source.artifact, it also says that the artifact is an archive of changes.
+                  Until is the target of a point-in-time recovery. With source.scheduleRef, it defaults to the latest
+                  recovery point. With source.artifact, it marks the artifact as a change archive.
                 properties:
                   keyspace:
                     description: |-
-                      Keyspace is the keyspace that the revision belongs to, by its name in the cluster; default
-                      when left out. It is not allowed with mode Keyspace, where the revision belongs to the
-                      keyspace that is read.
+                      Keyspace is the keyspace that revision refers to, by its name in the cluster. If unset, it is the
+                      default keyspace. Not allowed with mode Keyspace, where revision refers to the source keyspace.
                     maxLength: 63
                     type: string
                     x-kubernetes-validations:
-                    - messageExpression: '''until.keyspace is %s; allowed are lower-case
-                        letters, digits and hyphens''.format([self])'
+                    - messageExpression: '''until.keyspace is %s; must consist of
+                        lower-case letters, digits and hyphens''.format([self])'
                       rule: self.matches('^[a-z0-9]([a-z0-9-]*[a-z0-9])?$')
                   revision:
                     description: |-
@@ -932,19 +901,18 @@ spec:
                     format: int64
                     type: integer
                     x-kubernetes-validations:
-                    - messageExpression: '''until.revision is %s; allowed is 1 or
-                        more''.format([self])'
+                    - messageExpression: '''until.revision is %s; must be at least
+                        1''.format([self])'
                       rule: self >= 1
                   time:
                     description: |-
-                      Time is a time with its zone, as in RFC 3339, such as 2026-03-01T14:02:00+01:00 or
-                      2026-03-01T13:02:00Z. The newest moment that is not later is restored. The word latest
-                      means the newest moment of all.
+                      Time is an RFC 3339 timestamp with a time zone, such as 2026-03-01T14:02:00+01:00 or
+                      2026-03-01T13:02:00Z, or the word latest. The last recovery point at or before that time is restored.
                     maxLength: 40
                     type: string
                     x-kubernetes-validations:
-                    - messageExpression: '''until.time is %s; allowed is a time with
-                        its zone, such as 2026-03-01T14:02:00+01:00 or 2026-03-01T13:02:00Z,
+                    - messageExpression: '''until.time is %s; must be a timestamp
+                        with a time zone, such as 2026-03-01T14:02:00+01:00 or 2026-03-01T13:02:00Z,
                         or latest''.format([self])'
                       rule: self == 'latest' || self.matches('^[0-9]{4}-(0[1-9]|1[0-2])-(0[1-9]|[12][0-9]|3[01])T([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9]([.][0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$')
                     - messageExpression: '''until.time is %s; that month has no such
@@ -952,42 +920,41 @@ spec:
                       rule: '!self.matches(''^([0-9]{4}-(02-3|(04|06|09|11)-31)|[0-9]{2}([02468][1235679]|[13579][01345789])-02-29)'')'
                 type: object
                 x-kubernetes-validations:
-                - message: until has neither time nor revision; allowed is one of
-                    them, or both
+                - message: until has neither time nor revision; set one or both
                   rule: has(self.time) || has(self.revision)
                 - fieldPath: .time
-                  message: until.time is latest; allowed with until.revision is a
-                    timestamp, or no time
+                  message: until.time is latest; with until.revision it must be a
+                    timestamp or unset
                   rule: '!has(self.revision) || !has(self.time) || self.time != ''latest'''
                 - fieldPath: .keyspace
-                  message: until.keyspace is set; it is allowed with until.revision
-                    only, since a time is the same for all keyspaces
+                  message: until.keyspace is set; it requires until.revision, because
+                    a time is the same for all keyspaces
                   rule: '!has(self.keyspace) || has(self.revision)'
             required:
             - mode
             type: object
             x-kubernetes-validations:
             - messageExpression: '''the spec of the restore of %s cannot be changed;
-                make another restore''.format([has(oldSelf.clusterName) ? oldSelf.clusterName
+                create another restore''.format([has(oldSelf.clusterName) ? oldSelf.clusterName
                 : oldSelf.keyspaceName])'
               rule: self == oldSelf
             - fieldPath: .clusterName
-              messageExpression: '''clusterName is not set; it is needed with mode
+              messageExpression: '''clusterName is not set; it is required with mode
                 %s''.format([self.mode])'
               reason: FieldValueRequired
               rule: self.mode == 'Keyspace' || has(self.clusterName)
             - fieldPath: .clusterName
               message: clusterName or confirmClusterName is set; they are not allowed
-                with mode Keyspace, which needs keyspaceName
+                with mode Keyspace, which requires keyspaceName
               rule: self.mode != 'Keyspace' || !has(self.clusterName) && !has(self.confirmClusterName)
             - fieldPath: .keyspaceName
-              messageExpression: '''keyspaceName is %s; it is needed with mode Keyspace,
-                and not allowed with others, and mode is %s''.format([has(self.keyspaceName)
+              messageExpression: '''keyspaceName is %s; it is required with mode Keyspace
+                and not allowed with other modes, and mode is %s''.format([has(self.keyspaceName)
                 ? self.keyspaceName : ''not set'', self.mode])'
               rule: has(self.keyspaceName) == (self.mode == 'Keyspace')
             - fieldPath: .confirmKeyspaceName
-              messageExpression: '''confirmKeyspaceName is %s; it has to be the same
-                as keyspaceName, which is %s: what the keyspace has now is given up''.format([self.confirmKeyspaceName,
+              messageExpression: '''confirmKeyspaceName is %s; must equal keyspaceName,
+                which is %s: the current data of the keyspace is discarded''.format([self.confirmKeyspaceName,
                 has(self.keyspaceName) ? self.keyspaceName : ''not set''])'
               rule: '!has(self.confirmKeyspaceName) || has(self.keyspaceName) && self.confirmKeyspaceName
                 == self.keyspaceName'
@@ -997,30 +964,29 @@ spec:
               rule: self.mode == 'Keyspace' || !has(self.sourceKeyspace)
             - fieldPath: .revisionBump
               message: revisionBump is set; it is not allowed with mode Keyspace,
-                whose revisions go on by themselves
+                where revisions keep increasing automatically
               rule: self.mode != 'Keyspace' || !has(self.revisionBump)
             - fieldPath: .confirmClusterName
-              messageExpression: '''confirmClusterName is %s; with mode %s it has
-                to be %s: what the cluster has now is given up''.format([has(self.confirmClusterName)
+              messageExpression: '''confirmClusterName is %s; with mode %s it must
+                be %s: the current data of the cluster is discarded''.format([has(self.confirmClusterName)
                 ? self.confirmClusterName : ''not set'', self.mode, self.clusterName])'
               rule: self.mode in ['NewCluster', 'Keyspace'] || !has(self.clusterName)
                 || has(self.confirmClusterName) && self.confirmClusterName == self.clusterName
             - fieldPath: .source
-              messageExpression: '''source is %s; it is needed with the modes NewCluster
-                and InPlace, and with Keyspace; it is not allowed with ForceNewCluster,
-                and mode is %s''.format([has(self.source) ? ''set'' : ''not set'',
-                self.mode])'
+              messageExpression: '''source is %s; it is required with modes NewCluster,
+                InPlace and Keyspace and not allowed with ForceNewCluster, and mode
+                is %s''.format([has(self.source) ? ''set'' : ''not set'', self.mode])'
               rule: has(self.source) == (self.mode != 'ForceNewCluster')
             - fieldPath: .preRestoreBackup
               messageExpression: '''mode is %s; preRestoreBackup is allowed with mode
                 InPlace only''.format([self.mode])'
               rule: self.mode == 'InPlace' || !has(self.preRestoreBackup)
             - messageExpression: '''mode is %s; revisionBump and encryption are not
-                allowed with it: nothing is read''.format([self.mode])'
+                allowed with it, because no backup is read''.format([self.mode])'
               rule: self.mode != 'ForceNewCluster' || !has(self.revisionBump) && !has(self.encryption)
             - fieldPath: .revisionBump
-              messageExpression: '''revisionBump is %s; allowed with mode InPlace
-                is 1 or more: watchers must not see revisions go back''.format([self.revisionBump])'
+              messageExpression: '''revisionBump is %s; must be at least 1 with mode
+                InPlace: watchers must not see the revision decrease''.format([self.revisionBump])'
               rule: self.mode != 'InPlace' || !has(self.revisionBump) || self.revisionBump
                 > 0
             - fieldPath: .allowForeignCluster
@@ -1028,21 +994,20 @@ spec:
                 mode InPlace only''.format([self.mode])'
               rule: self.mode == 'InPlace' || !has(self.allowForeignCluster)
             - fieldPath: .until
-              message: until is set; it is allowed with source.scheduleRef, or with
-                an archive of changes in source.artifact
+              message: until is set; it requires source.scheduleRef, or a change archive
+                in source.artifact
               rule: '!has(self.until) || has(self.source) && (has(self.source.scheduleRef)
                 || has(self.source.artifact))'
             - fieldPath: .until
               message: 'until.keyspace is set; it is not allowed with mode Keyspace,
-                where the revision belongs to the keyspace that is read: sourceKeyspace
-                names that one'
+                where the revision refers to the source keyspace: use sourceKeyspace'
               rule: self.mode != 'Keyspace' || !has(self.until) || !has(self.until.keyspace)
           status:
             default:
               observedGeneration: -1
             description: |-
-              Status is what the operator last reported. Until its first report
-              observedGeneration is -1, so that no tool takes the new object for ready.
+              Status is the observed state. observedGeneration is -1 until the first reconcile, so that tools do not
+              consider a new object ready.
             properties:
               completedAt:
                 description: CompletedAt is when the restore became Complete or Failed.
@@ -1050,8 +1015,8 @@ spec:
                 type: string
               conditions:
                 description: |-
-                  Conditions end with Complete or Failed being True. The message of Ready says how
-                  the restore is going, or what it waits for.
+                  Conditions of the restore. Complete or Failed eventually becomes True. The message of Ready reports
+                  progress.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -1111,25 +1076,23 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               manifest:
-                description: Manifest describes the backup that is restored; absent
-                  until it is verified.
+                description: Manifest describes the source backup. It is set once
+                  the backup is verified.
                 properties:
                   clusterID:
-                    description: |-
-                      ClusterID is the cluster that was backed up, in hexadecimal. A keyspace has an ID of its
-                      own.
+                    description: ClusterID is the hexadecimal ID of the source cluster.
+                      Each keyspace has its own ID.
                     type: string
                   compactRevision:
-                    description: |-
-                      CompactRevision is the revision up to which history had been compacted; 0 if it
-                      never was.
+                    description: CompactRevision is the revision of the last compaction,
+                      or 0 if there was none.
                     format: int64
                     type: integer
                   compression:
                     description: Compression is zstd or none.
                     type: string
                   createdAt:
-                    description: CreatedAt is when the snapshot was begun.
+                    description: CreatedAt is when the snapshot was started.
                     format: date-time
                     type: string
                   encryption:
@@ -1140,8 +1103,8 @@ spec:
                     format: int32
                     type: integer
                   hash:
-                    description: Hash is the hash of the keys at that revision, as
-                      etcd's HashKV computes it.
+                    description: Hash is the key-value hash at the backup's revision,
+                      as in etcd's HashKV.
                     format: int64
                     type: integer
                   keys:
@@ -1149,19 +1112,21 @@ spec:
                     format: int64
                     type: integer
                   memberID:
-                    description: MemberID is the member that the snapshot was taken
-                      from, in hexadecimal.
+                    description: MemberID is the hexadecimal ID of the member that
+                      provided the snapshot.
                     type: string
                   raftIndex:
-                    description: RaftIndex is the last Raft entry in the backup.
+                    description: RaftIndex is the index of the last Raft entry in
+                      the backup.
                     format: int64
                     type: integer
                   raftTerm:
-                    description: RaftTerm is the term of that entry.
+                    description: RaftTerm is the term of the last Raft entry in the
+                      backup.
                     format: int64
                     type: integer
                   revision:
-                    description: Revision is the newest revision in the backup.
+                    description: Revision is the latest revision in the backup.
                     format: int64
                     type: integer
                   snapshotBytes:
@@ -1170,22 +1135,20 @@ spec:
                     format: int64
                     type: integer
                   snapshotSHA256:
-                    description: |-
-                      SnapshotSHA256 is the checksum of the snapshot before compression and encryption,
-                      in hexadecimal.
+                    description: SnapshotSHA256 is the hexadecimal checksum of the
+                      snapshot before compression and encryption.
                     type: string
                   storedBytes:
-                    description: StoredBytes is the size of the snapshot as it is
-                      stored.
+                    description: StoredBytes is the size of the stored snapshot.
                     format: int64
                     type: integer
                   storedSHA256:
-                    description: StoredSHA256 is the checksum of the snapshot as it
-                      is stored, in hexadecimal.
+                    description: StoredSHA256 is the hexadecimal checksum of the stored
+                      snapshot.
                     type: string
                   verified:
-                    description: 'Verified is how the backup was checked: checksum
-                      or restore-test.'
+                    description: 'Verified is the verification method: checksum or
+                      restore-test.'
                     type: string
                   version:
                     description: Version of the server that took the snapshot.
@@ -1197,20 +1160,20 @@ spec:
                 type: object
               observedGeneration:
                 description: ObservedGeneration is the generation of the spec that
-                  this status belongs to.
+                  this status reflects.
                 format: int64
                 type: integer
               restoredUntil:
                 description: |-
-                  RestoredUntil is the moment that was chosen from an archive of changes; absent until it is
-                  verified, and for other sources.
+                  RestoredUntil is the recovery point chosen from a change archive. It is set once the archive is
+                  verified.
                 properties:
                   keyspace:
-                    description: Keyspace is the keyspace that the revision belongs
-                      to, by its name in the archive.
+                    description: Keyspace is the keyspace that revision refers to,
+                      by its name in the archive.
                     type: string
                   revision:
-                    description: Revision is the revision that this keyspace had.
+                    description: Revision is the keyspace's revision at that time.
                     format: int64
                     type: integer
                   time:
@@ -1221,29 +1184,29 @@ spec:
                 - time
                 type: object
               revision:
-                description: Revision is the revision that the restored cluster or
-                  keyspace begins with.
+                description: Revision is the initial revision of the restored cluster
+                  or keyspace.
                 format: int64
                 type: integer
               startedAt:
-                description: StartedAt is when the restore began.
+                description: StartedAt is when the restore started.
                 format: date-time
                 type: string
               steps:
-                description: Steps are the steps that have begun, in order.
+                description: Steps lists the steps that have started, in order.
                 items:
                   description: RestoreStep is one step of a restore.
                   properties:
                     completedAt:
-                      description: CompletedAt is when the step ended; absent while
-                        it goes on.
+                      description: CompletedAt is when the step finished. Unset while
+                        it is running.
                       format: date-time
                       type: string
                     name:
                       description: RestoreStepName is the name of one step of a restore.
                       type: string
                     startedAt:
-                      description: StartedAt is when the step began.
+                      description: StartedAt is when the step started.
                       format: date-time
                       type: string
                   required:
@@ -1259,7 +1222,7 @@ spec:
         - spec
         type: object
         x-kubernetes-validations:
-        - messageExpression: '''metadata.name is %s; allowed are at most 50 characters:
+        - messageExpression: '''metadata.name is %s; must be at most 50 characters:
             Jobs are named after it''.format([self.metadata.name])'
           rule: size(self.metadata.name) <= 50
     served: true
