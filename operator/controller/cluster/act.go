@@ -82,7 +82,7 @@ func (r *Reconciler) applyStatefulSet(ctx context.Context, o *observation, repli
 	switch {
 	case o.statefulSet == nil:
 		return kube.Apply(ctx, r.Client, r.Live, r.desiredStatefulSet(o, replicas), "")
-	case !o.world.StatefulSet.Differs: // leave the template unchanged, even if the spec is invalid
+	case !o.state.StatefulSet.Differs: // leave the template unchanged, even if the spec is invalid
 		return kube.PatchObserved(ctx, r.Client, o.statefulSet, map[string]any{
 			"metadata": map[string]any{"resourceVersion": o.statefulSet.ResourceVersion}, "spec": map[string]any{"replicas": replicas},
 		})
@@ -125,7 +125,7 @@ func (r *Reconciler) executeMemberStep(ctx context.Context, o *observation, s pl
 	case plan.Disarm:
 		return o.access.Disarm(ctx, o.voterEndpoints(), member.Alarm{Type: string(s.Alarm.Type), Member: member.ID(s.Alarm.Member)})
 	case plan.MoveLeader:
-		for _, m := range o.world.Members {
+		for _, m := range o.state.Members {
 			if m.Leader {
 				return o.access.MoveLeader(ctx, o.clientURL(m.Ordinal), id)
 			}
@@ -146,7 +146,7 @@ func (r *Reconciler) removeMember(ctx context.Context, o *observation, s plan.St
 // voterEndpoints returns the client URLs of the responding voters, which can serve membership changes.
 func (o *observation) voterEndpoints() []string {
 	var out []string
-	for _, m := range o.world.Members {
+	for _, m := range o.state.Members {
 		if m.Responsive && !m.Learner {
 			out = append(out, o.clientURL(m.Ordinal))
 		}

@@ -21,7 +21,7 @@ func (o *observation) architectures() []string {
 // architectures. Otherwise, rolling back to an older operator would remove the constraint and restart the
 // pods again.
 func (r *Reconciler) nextArchitectures(o *observation) []string {
-	if !o.world.Bootstrapped {
+	if !o.state.Bootstrapped {
 		return resources.Architectures(r.Architectures, o.architectures(), o.cluster.Spec.PodTemplate)
 	}
 	// Volumes of a previous cluster may be bound to nodes of any architecture. The flag lists the

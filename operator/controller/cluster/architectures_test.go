@@ -50,7 +50,7 @@ func TestArchitecturesOfMembers(t *testing.T) {
 		{name: "another image of the user's, told", set: set("registry.test/metastore:0"), served: true, told: both, own: true},
 	} {
 		o := &observation{statefulSet: c.set, cluster: &v1alpha1.MetaStoreCluster{Status: c.status}}
-		o.world.Bootstrapped = c.served
+		o.state.Bootstrapped = c.served
 		r := &Reconciler{ServerImage: image, Architectures: c.told}
 		o.cluster.Spec.Version = "1"
 		if c.own {

@@ -166,7 +166,7 @@ func (o *observation) authStatus() *v1alpha1.AuthStatus {
 
 // authReady returns the AuthReady condition. ok is false if authentication is neither enabled nor requested.
 func (o *observation) authReady() (c metav1.Condition, ok bool) {
-	a := o.world.Auth
+	a := o.state.Auth
 	switch {
 	case o.authStatus() == nil:
 		return metav1.Condition{}, false

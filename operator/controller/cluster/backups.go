@@ -51,7 +51,7 @@ func (r *Reconciler) observeBackups(ctx context.Context, o *observation) error {
 
 // fillBackupState adds the deletion policy and the required backups to the planner's input.
 func (o *observation) fillBackupState() {
-	c, w := o.cluster, &o.world
+	c, w := o.cluster, &o.state
 	w.HasFinalizer = controllerutil.ContainsFinalizer(c, v1alpha1.FinalizerBackup)
 	if !o.isOrphaned() {
 		w.Spec.DeleteVolumes = c.Spec.DeletionPolicy == v1alpha1.DeletionDelete
@@ -81,7 +81,7 @@ func (o *observation) finalBackup() *plan.Backup {
 	newest := o.findBackup(name, purposeDeletion)
 	for n := 2; n <= maxFinalBackups; n++ {
 		next := o.findBackup(fmt.Sprintf("%s-%d", name, n), purposeDeletion)
-		needsAnother := !newest.HasAllWrites() && (n <= quickFinalBackups || !o.world.Now.Before(newest.CompletedAt.Add(finalBackupPause)))
+		needsAnother := !newest.HasAllWrites() && (n <= quickFinalBackups || !o.state.Now.Before(newest.CompletedAt.Add(finalBackupPause)))
 		if next.State != plan.BackupMissing || needsAnother {
 			newest, next.LastAttempt = next, n == maxFinalBackups
 		}
@@ -91,7 +91,7 @@ func (o *observation) finalBackup() *plan.Backup {
 
 // checkBackups treats a complete backup as failed if its destination PVC was deleted.
 func (r *Reconciler) checkBackups(ctx context.Context, o *observation) error {
-	for _, required := range []*plan.Backup{o.world.FinalBackup, o.world.UpdateBackup} {
+	for _, required := range []*plan.Backup{o.state.FinalBackup, o.state.UpdateBackup} {
 		if required == nil || required.State != plan.BackupComplete {
 			continue
 		}
@@ -110,7 +110,7 @@ func (r *Reconciler) checkBackups(ctx context.Context, o *observation) error {
 // fillNamespaceState checks whether the namespace is terminating, if the cluster or a PVC is waiting for a
 // backup.
 func (r *Reconciler) fillNamespaceState(ctx context.Context, o *observation) (err error) {
-	w := &o.world
+	w := &o.state
 	waiting := w.FinalBackup != nil || w.Deleting && len(w.KeyspaceBackups.Deleting)+len(w.KeyspaceBackups.Live) > 0
 	for _, v := range w.Volumes {
 		waiting = waiting || v.HasFinalizer && v.Terminating
@@ -142,7 +142,7 @@ func (o *observation) findBackup(name, purpose string) *plan.Backup {
 			if m := b.Status.Manifest; m != nil {
 				out.MissingRevisions = max(0, o.revision()-m.Revision)
 			}
-			out.MissesOtherWrites = o.world.MembershipKnown && b.Annotations[annotationWritten] != o.view.WriteFingerprint()
+			out.MissesOtherWrites = o.state.MembershipKnown && b.Annotations[annotationWritten] != o.view.WriteFingerprint()
 			if at := b.Status.CompletedAt; at != nil {
 				out.CompletedAt = at.Time
 			}
@@ -162,10 +162,10 @@ const annotationWritten = "metastore.io/written"
 // revision returns the highest revision that clients may have seen, or the last known one if there is no
 // quorum.
 func (o *observation) revision() int64 {
-	if o.world.MembershipKnown {
-		return o.world.Revision
+	if o.state.MembershipKnown {
+		return o.state.Revision
 	}
-	return max(o.world.Revision, o.cluster.Status.Revision)
+	return max(o.state.Revision, o.cluster.Status.Revision)
 }
 
 // createBackup creates the backup that the planner requested. The backup has no owner, because it must

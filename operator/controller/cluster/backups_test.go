@@ -41,7 +41,7 @@ func TestFinalBackupHasAllWrites(t *testing.T) {
 		{"writes after the last of many", true, 12, 7, many, "x-final-1000-12 Complete 4, the last"},
 		{"only a member answers that is behind", false, 7, 8, []v1alpha1.MetaStoreBackup{made("", 7)}, "x-final-1000-2  0"},
 	} {
-		o := &observation{cluster: testCluster(), backups: c.backups, world: plan.State{MembershipKnown: c.known, Revision: c.answered}}
+		o := &observation{cluster: testCluster(), backups: c.backups, state: plan.State{MembershipKnown: c.known, Revision: c.answered}}
 		o.cluster.DeletionTimestamp, o.cluster.Status.Revision = &ends, c.recorded
 		b := o.finalBackup()
 		got := fmt.Sprintf("%s %s %d", b.Name, b.State, b.MissingRevisions)

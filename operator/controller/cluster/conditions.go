@@ -118,22 +118,22 @@ func (o *observation) ready(d plan.Decision, actErr error, available, members, u
 // pods are ready but the operator cannot reach them.
 func (o *observation) available() metav1.Condition {
 	switch {
-	case o.world.MembershipKnown:
+	case o.state.MembershipKnown:
 		return kube.True("QuorumServes", "a majority of the voters is responding")
-	case o.world.Spec.Hibernated && len(o.world.Pods) == 0:
+	case o.state.Spec.Hibernated && len(o.state.Pods) == 0:
 		return kube.False(plan.ReasonHibernated, "the cluster is hibernated")
-	case !o.world.Bootstrapped, o.world.Leftover != "":
+	case !o.state.Bootstrapped, o.state.Leftover != "":
 		return kube.False("NotBootstrapped", "the first member has not started serving yet")
-	case o.world.DataLost():
+	case o.state.DataLost():
 		return kube.False(plan.ReasonDataLost, "quorum is permanently lost because too many members have lost their data")
 	}
 	ready := 0
-	for _, p := range o.world.Pods {
+	for _, p := range o.state.Pods {
 		if p.Ready {
 			ready++
 		}
 	}
-	if ready > 0 && ready > len(o.world.Pods)/2 {
+	if ready > 0 && ready > len(o.state.Pods)/2 {
 		return kube.Unknown(plan.ReasonMembersUnreachable, fmt.Sprintf("%d pods are ready, but the operator cannot reach a quorum", ready))
 	}
 	return kube.False(plan.ReasonQuorumLost, fmt.Sprintf("quorum is lost: %d pods are ready", ready))
@@ -141,25 +141,25 @@ func (o *observation) available() metav1.Condition {
 
 func (o *observation) allMembersReady() metav1.Condition {
 	ready := 0
-	for _, m := range o.world.Members {
-		if !m.Learner && m.Responsive && o.world.Pods[m.Ordinal].Ready {
+	for _, m := range o.state.Members {
+		if !m.Learner && m.Responsive && o.state.Pods[m.Ordinal].Ready {
 			ready++
 		}
 	}
-	message := fmt.Sprintf("%d of %d members are ready voters", ready, o.world.Spec.Replicas)
+	message := fmt.Sprintf("%d of %d members are ready voters", ready, o.state.Spec.Replicas)
 	switch {
-	case !o.world.MembershipKnown:
+	case !o.state.MembershipKnown:
 		return kube.Unknown("MembersUnknown", "the membership is unknown")
-	case ready == o.world.Spec.Replicas && len(o.world.Members) == ready:
+	case ready == o.state.Spec.Replicas && len(o.state.Members) == ready:
 		return kube.True("AllMembersReady", message)
-	case ready == o.world.Spec.Replicas:
-		return kube.False("MoreMembers", fmt.Sprintf("%s, but the cluster has %d members", message, len(o.world.Members)))
+	case ready == o.state.Spec.Replicas:
+		return kube.False("MoreMembers", fmt.Sprintf("%s, but the cluster has %d members", message, len(o.state.Members)))
 	}
 	return kube.False("MembersMissing", message)
 }
 
 func (o *observation) upToDate() metav1.Condition {
-	set := o.world.StatefulSet
+	set := o.state.StatefulSet
 	switch {
 	case set == nil:
 		return kube.False("NoPods", "the StatefulSet does not exist yet")
@@ -167,13 +167,13 @@ func (o *observation) upToDate() metav1.Condition {
 		return kube.False("SpecChanged", "the StatefulSet does not reflect the latest spec yet")
 	}
 	stale := 0
-	for _, p := range o.world.Pods {
+	for _, p := range o.state.Pods {
 		if p.Revision != set.Revision {
 			stale++
 		}
 	}
 	if stale > 0 {
-		return kube.False("PodsOutdated", fmt.Sprintf("%d of %d pods have an outdated revision", stale, len(o.world.Pods)))
+		return kube.False("PodsOutdated", fmt.Sprintf("%d of %d pods have an outdated revision", stale, len(o.state.Pods)))
 	}
 	if _, difference := o.confirmedTuning(); difference != "" {
 		return kube.False("SettingsDiffer", difference+"; delete its pod to restart it with the desired settings")

@@ -98,7 +98,7 @@ func (o *observation) imageChanging() bool {
 	}
 	desired := containerImage(&o.statefulSet.Spec.Template.Spec)
 	for ordinal, p := range o.pods {
-		if o.world.Pods[ordinal].Revision != o.statefulSet.Status.UpdateRevision && containerImage(&p.Spec) != desired {
+		if o.state.Pods[ordinal].Revision != o.statefulSet.Status.UpdateRevision && containerImage(&p.Spec) != desired {
 			return true
 		}
 	}
@@ -109,7 +109,7 @@ func (o *observation) imageChanging() bool {
 // requires a pre-update backup and some members have to start first, for example after hibernation. An image
 // whose pods fail to start is not kept.
 func (o *observation) keepsImage() bool {
-	w, u := &o.world, o.cluster.Spec.Update
+	w, u := &o.state, o.cluster.Spec.Update
 	switch {
 	case u == nil || u.PreUpdateBackup == nil:
 		return false

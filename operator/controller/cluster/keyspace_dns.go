@@ -231,7 +231,7 @@ func (o *observation) allPodsKeyspaceAware() bool {
 // planner steps. New keyspaces get their DNS names even while the cluster is paused.
 func (r *Reconciler) reconcileKeyspaceDNS(ctx context.Context, o *observation) {
 	k := &o.keyspaces
-	if o.world.Deleting {
+	if o.state.Deleting {
 		return
 	}
 	changes := 0

@@ -128,7 +128,7 @@ func (o *observation) setMetrics(s *v1alpha1.MetaStoreClusterStatus) {
 }
 
 func (o *observation) setAvailabilityMetrics() {
-	w, available := &o.world, o.available()
+	w, available := &o.state, o.available()
 	// spec.hibernated alone is not enough: the members of a paused cluster keep running.
 	isHibernated := w.Spec.Hibernated && (w.StatefulSet == nil || w.StatefulSet.Replicas == 0)
 	stoppedOnPurpose := isHibernated || w.Restore != nil || w.Deleting

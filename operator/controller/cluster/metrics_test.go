@@ -24,10 +24,10 @@ func TestAvailabilityMetrics(t *testing.T) {
 		"hibernated":                   {func(w *plan.State) { w.Spec.Hibernated, w.StatefulSet.Replicas, w.Pods = true, 0, nil }, 0, 1},
 		"paused before it hibernates":  {func(w *plan.State) { w.Spec.Hibernated, w.Spec.Paused = true, true }, 1, 0},
 	} {
-		o := &observation{cluster: testCluster(), world: plan.State{
+		o := &observation{cluster: testCluster(), state: plan.State{
 			Bootstrapped: true, StatefulSet: &plan.StatefulSet{Replicas: 3}, Pods: map[int]plan.Pod{0: {}, 1: {}, 2: {}},
 		}}
-		c.change(&o.world)
+		c.change(&o.state)
 		o.setMetrics(&v1alpha1.MetaStoreClusterStatus{})
 		gotLost, gotHibernated := testutil.ToFloat64(quorumLost.WithLabelValues("ns", "x")), testutil.ToFloat64(hibernated.WithLabelValues("ns", "x"))
 		if gotLost != c.wantLost || gotHibernated != c.wantHibernated {

@@ -67,7 +67,7 @@ func policyKey(o *observation) string {
 // block the cluster. A failure is only recorded for the NetworkPolicyReady condition.
 func (r *Reconciler) reconcilePolicy(ctx context.Context, o *observation) {
 	p := &o.policy
-	if o.world.Deleting || o.world.Spec.Paused {
+	if o.state.Deleting || o.state.Spec.Paused {
 		return
 	}
 	if p.toDelete != nil {

@@ -70,7 +70,7 @@ type observation struct {
 	// contested has one message for each object that the operator is temporarily not applying, because
 	// someone else keeps reverting its changes.
 	contested []string
-	world     plan.State
+	state     plan.State
 }
 
 func (r *Reconciler) newObservation(reader client.Reader, cluster *v1alpha1.MetaStoreCluster) *observation {

@@ -193,7 +193,7 @@ func identityAnnotations(o *observation, s plan.Step, pvc *corev1.PersistentVolu
 		secure = "true"
 	}
 	annotations := map[string]any{
-		annotationCluster:         formatID(o.world.ClusterID),
+		annotationCluster:         formatID(o.state.ClusterID),
 		annotationMember:          formatID(uint64(s.Member)),
 		annotationPeerTLS:         secure,
 		resources.AnnotationToken: token,

@@ -90,7 +90,7 @@ func maxGroups(c *v1alpha1.MetaStoreCluster) int {
 // reconcileGroups adds a Raft group or moves a keyspace if that balances the load. These are not planner
 // steps: they are taken only when the planner has nothing left to do.
 func (r *Reconciler) reconcileGroups(ctx context.Context, o *observation, d plan.Decision) {
-	if maxGroups(o.cluster) <= 1 || o.world.Deleting {
+	if maxGroups(o.cluster) <= 1 || o.state.Deleting {
 		r.balancers.forget(client.ObjectKeyFromObject(o.cluster))
 		return
 	}
@@ -140,7 +140,7 @@ func (r *Reconciler) measureGroups(ctx context.Context, o *observation, g *balan
 		return nil
 	}
 	endpoints := map[member.ID]string{}
-	for _, m := range o.world.Members {
+	for _, m := range o.state.Members {
 		endpoints[member.ID(m.ID)] = o.clientURL(m.Ordinal)
 	}
 	work, err := o.access.Load(ctx, endpoints)
@@ -245,7 +245,7 @@ func (o *observation) setGroupsStatus(reason, message string) {
 // during the move, and 20% of each member's quota must remain free.
 func (o *observation) freeBytesForMove() int64 {
 	var minFree int64
-	for i, m := range o.world.Members {
+	for i, m := range o.state.Members {
 		free := m.QuotaBytes/5*4 - m.DBBytes
 		if i == 0 || free < minFree {
 			minFree = free

@@ -146,7 +146,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	if err != nil {
 		return ctrl.Result{}, fmt.Errorf("observe: %w", err)
 	}
-	d := plan.Next(o.world)
+	d := plan.Next(o.state)
 	if d.Step.IsDestructive() { // the caches may be stale, so plan again from uncached reads
 		if err := r.Live.Get(ctx, req.NamespacedName, cluster); err != nil {
 			return ctrl.Result{}, client.IgnoreNotFound(err)
@@ -154,11 +154,11 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		if o, err = r.observe(ctx, r.Live, cluster); err != nil {
 			return ctrl.Result{}, fmt.Errorf("observe: %w", err)
 		}
-		d = plan.Next(o.world)
+		d = plan.Next(o.state)
 	}
 	actErr := r.act(ctx, o, d)
 	if errors.Is(actErr, member.ErrNotReady) && d.ReasonIfFailed == "" { // other steps have their own retry rules
-		d, actErr = o.world.Postpone(d, actErr.Error()), nil
+		d, actErr = o.state.Postpone(d, actErr.Error()), nil
 	}
 	r.retainCA(ctx, o)
 	r.reconcilePolicy(ctx, o)

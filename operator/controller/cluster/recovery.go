@@ -27,7 +27,7 @@ func IsRecovering(pvc *corev1.PersistentVolumeClaim) bool {
 
 // fillRecoveryState adds the state needed for a quorum recovery to the planner's input.
 func (o *observation) fillRecoveryState() {
-	w := &o.world
+	w := &o.state
 	requests := o.completedRequests()
 	w.RecoveryApproved, w.NextApproval = RecoveryApproved(o.cluster, requests), NextApproval(o.cluster, requests)
 	w.ApprovalUsed = slices.Contains(requests, ApprovalRequest(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum]))
@@ -81,7 +81,7 @@ func (o *observation) lostQuorumStatus() *v1alpha1.LostQuorumStatus {
 	if reason := o.available().Reason; reason != plan.ReasonQuorumLost && reason != plan.ReasonDataLost {
 		return nil
 	}
-	r := o.world.AssessQuorumLoss()
+	r := o.state.AssessQuorumLoss()
 	s := &v1alpha1.LostQuorumStatus{Members: int32(r.Members), Lost: int32(r.Lost), Silent: int32(r.Unresponsive)}
 	if r.Survivor >= 0 {
 		s.Survivor = resources.PodName(o.cluster.Name, r.Survivor)
@@ -100,15 +100,15 @@ func (o *observation) recoveryStatus() *v1alpha1.RecoveryStatus {
 // survivorPatch returns the patch that starts a recovery by recording on the survivor's PVC why that member
 // was chosen.
 func (o *observation) survivorPatch(s plan.Step) (map[string]any, error) {
-	survivor := o.world.Survivors[s.Ordinal]
+	survivor := o.state.Survivors[s.Ordinal]
 	r := v1alpha1.RecoveryStatus{
 		Survivor: resources.PodName(o.cluster.Name, s.Ordinal), Word: survivor.RecoveryID(),
 		AllowedBy: "Spec", StartedAt: metav1.NewTime(o.now.Truncate(1e9)),
 	}
-	if o.world.RecoveryApproved {
+	if o.state.RecoveryApproved {
 		r.AllowedBy = "Annotation"
 	}
-	for _, c := range plan.Candidates(o.world) {
+	for _, c := range plan.Candidates(o.state) {
 		r.Candidates = append(r.Candidates, v1alpha1.RecoveryCandidate{
 			Member: resources.PodName(o.cluster.Name, c.Ordinal), Answers: c.Responsive, Finding: c.LossReason,
 			LogTerm: int64(c.LogTerm), LogIndex: int64(c.LogIndex), CommittedIndex: int64(c.CommitIndex),
@@ -126,13 +126,13 @@ func (o *observation) survivorPatch(s plan.Step) (map[string]any, error) {
 // and later copied to the other PVCs. Apart from finalizers and the status, this annotation is the only part
 // of a MetaStoreCluster that the operator modifies.
 func (r *Reconciler) dropApproval(ctx context.Context, o *observation) error {
-	i := slices.IndexFunc(o.world.Members, func(m plan.Member) bool {
-		return m.Responsive && o.pvcs[m.Ordinal] != nil && !o.world.Volumes[m.Ordinal].Terminating
+	i := slices.IndexFunc(o.state.Members, func(m plan.Member) bool {
+		return m.Responsive && o.pvcs[m.Ordinal] != nil && !o.state.Volumes[m.Ordinal].Terminating
 	})
 	if i >= 0 {
 		annotations := map[string]any{}
 		RecordRequests(annotations, append(o.completedRequests(), ApprovalRequest(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum])))
-		if err := r.patchPVC(ctx, o.pvcs[o.world.Members[i].Ordinal], map[string]any{"metadata": map[string]any{"annotations": annotations}}); err != nil {
+		if err := r.patchPVC(ctx, o.pvcs[o.state.Members[i].Ordinal], map[string]any{"metadata": map[string]any{"annotations": annotations}}); err != nil {
 			return err
 		}
 	}

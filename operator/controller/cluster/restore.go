@@ -51,7 +51,7 @@ func RestoreMarkPatch(pvc *corev1.PersistentVolumeClaim, m restore.Marker) (map[
 // fillRestoreState adds the restore in progress to the planner's input, along with the state derived from the
 // cluster token, which a restore changes.
 func (r *Reconciler) fillRestoreState(ctx context.Context, o *observation) error {
-	w := &o.world
+	w := &o.state
 	w.Revision = o.view.Revision()
 	if b := o.cluster.Spec.Bootstrap; b != nil {
 		w.Spec.BootstrapRestore = b.Restore
@@ -84,7 +84,7 @@ func (r *Reconciler) fillRestoreState(ctx context.Context, o *observation) error
 
 // fillBootstrapState adds the state of the restore in spec.bootstrap to the planner's input.
 func (r *Reconciler) fillBootstrapState(ctx context.Context, o *observation, token string) error {
-	w := &o.world
+	w := &o.state
 	restoreObj, err := kube.Fetch(ctx, o.reader, o.cluster, w.Spec.BootstrapRestore, &v1alpha1.MetaStoreRestore{})
 	if err != nil {
 		return err
@@ -147,7 +147,7 @@ func (o *observation) clusterToken() string {
 		return "" // created for a previous cluster with the same name
 	case o.configMap != nil:
 		return ConfigMapToken(o.configMap)
-	case o.world.Bootstrapped:
+	case o.state.Bootstrapped:
 		return ""
 	}
 	return string(o.cluster.UID)

@@ -78,7 +78,7 @@ func (r *Reconciler) ensureCA(ctx context.Context, o *observation, e resources.C
 // owners of a Secret, and that must not block anything.
 func (r *Reconciler) retainCA(ctx context.Context, o *observation) {
 	s := o.tls.caSecret
-	if s == nil || o.world.Deleting || o.world.Leftover != "" {
+	if s == nil || o.state.Deleting || o.state.Leftover != "" {
 		return
 	}
 	owners := slices.Clone(s.OwnerReferences)

@@ -84,11 +84,11 @@ func (r *Reconciler) newStatus(o *observation, d plan.Decision, actErr error) v1
 		s.EffectiveTuning = o.tuning.DeepCopy()
 		s.EffectiveTuning.ConfirmedBy, _ = o.confirmedTuning()
 	}
-	if o.world.MembershipKnown { // without quorum, no client has seen the revision that a member reports
-		s.Revision = max(s.Revision, o.world.Revision)
+	if o.state.MembershipKnown { // without quorum, no client has seen the revision that a member reports
+		s.Revision = max(s.Revision, o.state.Revision)
 	}
-	if o.world.MembershipKnown {
-		s.ClusterID = formatID(o.world.ClusterID)
+	if o.state.MembershipKnown {
+		s.ClusterID = formatID(o.state.ClusterID)
 	}
 	for _, m := range s.Members {
 		if m.Ready {
@@ -142,10 +142,10 @@ func (o *observation) memberStatuses() []v1alpha1.MemberStatus {
 	for ordinal, p := range o.pods {
 		rows[ordinal] = v1alpha1.MemberStatus{
 			Name: p.Name, Pod: p.Name, Node: p.Spec.NodeName, Role: v1alpha1.RoleUnknown, Health: v1alpha1.HealthUnknown,
-			Ready: o.world.Pods[ordinal].Ready, Revision: o.world.Pods[ordinal].Revision,
+			Ready: o.state.Pods[ordinal].Ready, Revision: o.state.Pods[ordinal].Revision,
 		}
 	}
-	for _, m := range o.world.Members {
+	for _, m := range o.state.Members {
 		row := rows[m.Ordinal]
 		row.ID, row.Role, row.Health = formatID(uint64(m.ID)), role(m), o.health(m)
 		row.Name = resources.PodName(o.cluster.Name, m.Ordinal)
@@ -181,7 +181,7 @@ func role(m plan.Member) v1alpha1.MemberRole {
 }
 
 func (o *observation) health(m plan.Member) v1alpha1.Health {
-	p, ok := o.world.Pods[m.Ordinal]
+	p, ok := o.state.Pods[m.Ordinal]
 	switch {
 	case m.Responsive && p.Ready:
 		return v1alpha1.HealthTrue

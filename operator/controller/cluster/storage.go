@@ -66,7 +66,7 @@ func (o *observation) claimTemplateDiffers() bool {
 // fillStorageState adds the alarms to the planner's input. During a NOSPACE alarm, it also marks the pods
 // that need a restart, because members pick up a larger quota only at startup.
 func (o *observation) fillStorageState() {
-	w := &o.world
+	w := &o.state
 	if grow := o.cluster.Spec.Storage.AutoGrow; grow != nil {
 		w.Spec.AutoGrowBytes = grow.MaxSize.Value()
 	}
@@ -116,13 +116,13 @@ func lastAppliedAt(object client.Object, now time.Time) time.Time {
 
 // alarmStatuses returns status.alarms, with the pod name of each affected member.
 func (o *observation) alarmStatuses() []v1alpha1.AlarmStatus {
-	if !o.world.MembershipKnown {
+	if !o.state.MembershipKnown {
 		return o.cluster.Status.DeepCopy().Alarms // alarms cannot be cleared without quorum
 	}
 	var out []v1alpha1.AlarmStatus
-	for _, a := range o.world.Alarms {
+	for _, a := range o.state.Alarms {
 		s := v1alpha1.AlarmStatus{Type: a.Type, MemberID: formatID(uint64(a.Member))}
-		for _, m := range o.world.Members {
+		for _, m := range o.state.Members {
 			if m.ID == a.Member && m.Ordinal >= 0 {
 				s.Member = resources.PodName(o.cluster.Name, m.Ordinal)
 			}
@@ -135,18 +135,18 @@ func (o *observation) alarmStatuses() []v1alpha1.AlarmStatus {
 func (o *observation) storageHealthy() metav1.Condition {
 	var problems []string
 	reason := ""
-	for _, a := range o.world.Alarms {
+	for _, a := range o.state.Alarms {
 		reason = string(a.Type)
 		problems = append(problems, fmt.Sprintf("%s alarm for member %x", a.Type, uint64(a.Member)))
 	}
-	for _, ordinal := range ordinals(o.world.Pods) {
-		if p := o.world.Pods[ordinal]; p.ExitCode == plan.ExitVolumeFull && !p.Ready {
+	for _, ordinal := range ordinals(o.state.Pods) {
+		if p := o.state.Pods[ordinal]; p.ExitCode == plan.ExitVolumeFull && !p.Ready {
 			reason = plan.ReasonVolumeFull
 			problems = append(problems, fmt.Sprintf("the volume of member %d is full", ordinal))
 		}
 	}
 	for _, ordinal := range ordinals(o.pvcs) {
-		if problem := o.expansionProblem(o.pvcs[ordinal], o.world.Pods[ordinal]); problem != "" {
+		if problem := o.expansionProblem(o.pvcs[ordinal], o.state.Pods[ordinal]); problem != "" {
 			reason = "VolumeResizeFailed"
 			problems = append(problems, fmt.Sprintf("the volume of member %d cannot be expanded: %s", ordinal, problem))
 		}
@@ -154,11 +154,11 @@ func (o *observation) storageHealthy() metav1.Condition {
 	switch {
 	case len(problems) > 0:
 		return kube.False(reason, strings.Join(problems, "; "))
-	case !o.world.MembershipKnown:
+	case !o.state.MembershipKnown:
 		return kube.Unknown("MembersUnknown", "the alarm status is unknown")
 	}
-	for _, ordinal := range ordinals(o.world.Pods) {
-		switch o.world.Pods[ordinal].NeedsRestart {
+	for _, ordinal := range ordinals(o.state.Pods) {
+		switch o.state.Pods[ordinal].NeedsRestart {
 		case plan.RestartForFileSystemResize:
 			return kube.True("VolumeGrowsAtRestart", fmt.Sprintf("the file system of member %d will be resized when its pod restarts", ordinal))
 		case plan.RestartForOfflineExpansion:

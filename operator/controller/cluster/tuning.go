@@ -17,7 +17,7 @@ import (
 func (o *observation) confirmedTuning() (matching int32, difference string) {
 	for _, ordinal := range ordinals(o.pods) {
 		s, ok := o.status(ordinal)
-		if !ok || s.Settings == "" || o.world.StatefulSet == nil || o.world.Pods[ordinal].Revision != o.world.StatefulSet.Revision {
+		if !ok || s.Settings == "" || o.state.StatefulSet == nil || o.state.Pods[ordinal].Revision != o.state.StatefulSet.Revision {
 			continue
 		}
 		switch d := settingsDifference(o.tuning, s.Settings); {

@@ -34,7 +34,7 @@ const (
 // expansion may take minutes, so a member is stopped for it only if there are at least three voters, or if
 // the member cannot start anyway because its volume is full.
 func (o *observation) fillExpansionState(timeout time.Duration) {
-	w := &o.world
+	w := &o.state
 	anyFailed := false
 	for _, pvc := range o.pvcs {
 		anyFailed = anyFailed || offlineExpansionFailed(pvc)

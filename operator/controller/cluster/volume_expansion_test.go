@@ -77,29 +77,29 @@ func TestOfflineExpansionRestarts(t *testing.T) {
 		want   plan.RestartReason
 	}{
 		{"one of three", func(*observation) {}, plan.RestartForOfflineExpansion},
-		{"the only one", func(o *observation) { o.world.Spec.Replicas = 1 }, ""},
+		{"the only one", func(o *observation) { o.state.Spec.Replicas = 1 }, ""},
 		{"the only one, whose volume is full", func(o *observation) {
-			o.world.Spec.Replicas, o.world.Pods = 1, map[int]plan.Pod{0: {ExitCode: plan.ExitVolumeFull}}
+			o.state.Spec.Replicas, o.state.Pods = 1, map[int]plan.Pod{0: {ExitCode: plan.ExitVolumeFull}}
 		}, plan.RestartForOfflineExpansion},
 		{"the only one, which is to get company", func(o *observation) {
-			o.world.MembershipKnown, o.world.Members = true, []plan.Member{{}}
+			o.state.MembershipKnown, o.state.Members = true, []plan.Member{{}}
 		}, ""},
-		{"one that starts", func(o *observation) { o.world.Pods = map[int]plan.Pod{0: {Running: true}} }, ""},
-		{"users restart the pods", func(o *observation) { o.world.Spec.OnDelete = true }, ""},
-		{"its node does not answer", func(o *observation) { o.world.Pods[0] = plan.Pod{Held: true, Terminating: true, NodeDown: true} }, ""},
+		{"one that starts", func(o *observation) { o.state.Pods = map[int]plan.Pod{0: {Running: true}} }, ""},
+		{"users restart the pods", func(o *observation) { o.state.Spec.OnDelete = true }, ""},
+		{"its node does not answer", func(o *observation) { o.state.Pods[0] = plan.Pod{Held: true, Terminating: true, NodeDown: true} }, ""},
 		{"the driver tries again", func(o *observation) {
-			o.world.Pods[0] = plan.Pod{Held: true, Terminating: true}
+			o.state.Pods[0] = plan.Pod{Held: true, Terminating: true}
 			o.pvcs[0].Status.Conditions = nil
 		}, plan.RestartForOfflineExpansion},
 		{"it has grown", func(o *observation) { o.pvcs[0].Status.Capacity = o.pvcs[0].Spec.Resources.Requests }, ""},
 		{"only the file system is left", func(o *observation) {
 			o.pvcs[0].Status.Conditions = append(o.pvcs[0].Status.Conditions, corev1.PersistentVolumeClaimCondition{Type: filePending, Status: corev1.ConditionTrue})
 		}, ""},
-		{"its claim is being deleted", func(o *observation) { o.world.Volumes[0] = plan.Volume{Terminating: true} }, ""},
+		{"its claim is being deleted", func(o *observation) { o.state.Volumes[0] = plan.Volume{Terminating: true} }, ""},
 		{"its claim is being deleted, and the volume is full", func(o *observation) {
-			o.world.Pods[0], o.world.Volumes[0] = plan.Pod{ExitCode: plan.ExitVolumeFull}, plan.Volume{Terminating: true}
+			o.state.Pods[0], o.state.Volumes[0] = plan.Pod{ExitCode: plan.ExitVolumeFull}, plan.Volume{Terminating: true}
 		}, ""},
-		{"it gets another class", func(o *observation) { o.world.Volumes[0] = plan.Volume{StorageClassDiffers: true} }, ""},
+		{"it gets another class", func(o *observation) { o.state.Volumes[0] = plan.Volume{StorageClassDiffers: true} }, ""},
 		{"it was in vain", func(o *observation) { o.pvcs[0].Annotations = map[string]string{annotationExpansionFailed: "2Gi"} }, ""},
 		{"it was in vain for another member", func(o *observation) {
 			o.pvcs[1] = o.pvcs[0].DeepCopy()
@@ -112,10 +112,10 @@ func TestOfflineExpansionRestarts(t *testing.T) {
 		pvc.Status.Phase, pvc.Status.Capacity = corev1.ClaimBound, corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}
 		pvc.Status.Conditions = []corev1.PersistentVolumeClaimCondition{{Type: driverFailed, Status: corev1.ConditionTrue, Message: inUse}}
 		o := &observation{pvcs: map[int]*corev1.PersistentVolumeClaim{0: pvc}}
-		o.world.Spec.Replicas, o.world.Pods, o.world.Volumes = 3, map[int]plan.Pod{0: {Ready: true}}, map[int]plan.Volume{}
+		o.state.Spec.Replicas, o.state.Pods, o.state.Volumes = 3, map[int]plan.Pod{0: {Ready: true}}, map[int]plan.Volume{}
 		c.change(o)
 		o.fillExpansionState(time.Minute)
-		if got := o.world.Pods[0].NeedsRestart; got != c.want {
+		if got := o.state.Pods[0].NeedsRestart; got != c.want {
 			t.Errorf("%s: %q instead of %q", c.what, got, c.want)
 		}
 	}

@@ -24,7 +24,7 @@ import (
 // buildWorld converts the observation to the planner's input.
 func (r *Reconciler) buildState(ctx context.Context, o *observation) error {
 	c := o.cluster
-	o.world = plan.State{
+	o.state = plan.State{
 		Now: o.now, Limits: r.Limits, Deleting: c.DeletionTimestamp != nil,
 		TLS: o.planTLS(), Auth: o.planAuth(),
 		Spec: planSpec(&o.expanded.Spec),
@@ -33,7 +33,7 @@ func (r *Reconciler) buildState(ctx context.Context, o *observation) error {
 		ClusterID:       o.view.ClusterID, StatusClusterID: parseID(c.Status.ClusterID),
 		Operation: o.lastOperation(), Leftover: o.leftover(),
 	}
-	w := &o.world
+	w := &o.state
 	if o.specErr != nil {
 		w.SpecError = o.specErr.Error()
 	}
@@ -114,13 +114,13 @@ func planSpec(s *v1alpha1.MetaStoreClusterSpec) plan.Spec {
 // bootstrapped reports whether the cluster has ever served. The evidence is a responding quorum, a member ID
 // on a PVC, a ConfigMap with the cluster state "existing", or the status.
 func (o *observation) bootstrapped() bool {
-	if o.world.MembershipKnown || o.cluster.Status.ClusterID != "" || holdsRestoredData(RestoreMark(o.pvcs[SeedOrdinal])) {
+	if o.state.MembershipKnown || o.cluster.Status.ClusterID != "" || holdsRestoredData(RestoreMark(o.pvcs[SeedOrdinal])) {
 		return true
 	}
 	if first := o.pvcs[SeedOrdinal]; first != nil && RestoreMark(first) == nil && restoredBy(nil, first.Annotations[resources.AnnotationToken]) {
 		return true // a restore has finished on this PVC, possibly before any member was recorded
 	}
-	for _, v := range o.world.Volumes {
+	for _, v := range o.state.Volumes {
 		if v.Member != 0 {
 			return true
 		}
@@ -139,7 +139,7 @@ func (o *observation) bootstrapped() bool {
 // diff finds the objects that must be applied.
 func (r *Reconciler) diff(ctx context.Context, o *observation) error {
 	if o.statefulSet != nil {
-		o.world.StatefulSet = &plan.StatefulSet{
+		o.state.StatefulSet = &plan.StatefulSet{
 			Replicas:             int(replicasOf(o.statefulSet)),
 			Observed:             o.statefulSet.Status.ObservedGeneration >= o.statefulSet.Generation,
 			Revision:             o.statefulSet.Status.UpdateRevision,
@@ -148,15 +148,15 @@ func (r *Reconciler) diff(ctx context.Context, o *observation) error {
 			Modes:                resources.TLSModesFromAnnotations(o.statefulSet.Spec.Template.Annotations),
 		}
 		var err error
-		if o.world.StatefulSet.PodCreateError, err = r.podCreateError(ctx, o); err != nil {
+		if o.state.StatefulSet.PodCreateError, err = r.podCreateError(ctx, o); err != nil {
 			return err
 		}
 	}
-	o.modes, o.domains = plan.NextTLSModes(&o.world), r.keyspaceDomains(ctx, o)
+	o.modes, o.domains = plan.NextTLSModes(&o.state), r.keyspaceDomains(ctx, o)
 	if o.statefulSet != nil {
-		o.world.StatefulSet.Differs = o.specErr == nil && r.needsApply(o, statefulSetKey(o), r.desiredStatefulSet(o, int(replicasOf(o.statefulSet))), o.statefulSet)
+		o.state.StatefulSet.Differs = o.specErr == nil && r.needsApply(o, statefulSetKey(o), r.desiredStatefulSet(o, int(replicasOf(o.statefulSet))), o.statefulSet)
 	}
-	o.world.ConfigMapDiffers = o.specErr == nil && r.needsApply(o, configMapKey(o), r.desiredConfigMap(o), o.configMap)
+	o.state.ConfigMapDiffers = o.specErr == nil && r.needsApply(o, configMapKey(o), r.desiredConfigMap(o), o.configMap)
 	return r.diffObjects(ctx, o)
 }
 
@@ -168,7 +168,7 @@ func (r *Reconciler) diffObjects(ctx context.Context, o *observation) error {
 	}
 	r.queueIfChanged(o, "Service/", kube.WithAppliedHash(b.PeerService()), peers)
 	// Members can run without the objects below.
-	o.world.NameConflicts = o.nameConflictMessage()
+	o.state.NameConflicts = o.nameConflictMessage()
 	clients, err := fetchManaged(ctx, r, o, "Service", resources.ClientServiceName(name), &corev1.Service{})
 	if err != nil {
 		return err
@@ -178,12 +178,12 @@ func (r *Reconciler) diffObjects(ctx context.Context, o *observation) error {
 	if err != nil {
 		return err
 	}
-	if atRisk := o.world.DataAtRisk(); budget == nil || o.world.MembershipKnown || atRisk {
+	if atRisk := o.state.DataAtRisk(); budget == nil || o.state.MembershipKnown || atRisk {
 		r.queueIfChanged(o, "PodDisruptionBudget/", kube.WithAppliedHash(b.PodDisruptionBudget(o.voters(), atRisk)), budget)
 	}
 	r.diffPolicy(ctx, o)
 	r.diffKeyspaceDNS(ctx, o, clients)
-	o.world.ObjectsToApply, o.world.ContestedObjects = o.applyOrder, o.contested
+	o.state.ObjectsToApply, o.state.ContestedObjects = o.applyOrder, o.contested
 	return nil
 }
 
@@ -223,11 +223,11 @@ func (o *observation) queueObject(name string, desired client.Object) {
 
 // voters returns the number of voters, or the desired number if the membership is unknown.
 func (o *observation) voters() int {
-	if !o.world.MembershipKnown {
-		return o.world.Spec.Replicas
+	if !o.state.MembershipKnown {
+		return o.state.Spec.Replicas
 	}
 	n := 0
-	for _, m := range o.world.Members {
+	for _, m := range o.state.Members {
 		if !m.Learner {
 			n++
 		}
@@ -243,8 +243,8 @@ func (r *Reconciler) builder(o *observation) resources.Builder {
 // desiredConfigMap returns the ConfigMap with the members' startup configuration, built from
 // plan.MemberConfigs. While the membership is unknown, the existing entries are kept.
 func (r *Reconciler) desiredConfigMap(o *observation) *corev1.ConfigMap {
-	entries, ok := plan.MemberConfigs(o.world)
-	if written := o.existingMemberConfigs(); !ok && len(written) > 0 && o.world.ConfiguredRecoveryID == "" && ConfigMapToken(o.configMap) == o.clusterToken() {
+	entries, ok := plan.MemberConfigs(o.state)
+	if written := o.existingMemberConfigs(); !ok && len(written) > 0 && o.state.ConfiguredRecoveryID == "" && ConfigMapToken(o.configMap) == o.clusterToken() {
 		entries = written
 	}
 	members := make([]resources.MemberConfig, 0, len(entries))

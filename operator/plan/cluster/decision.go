@@ -275,7 +275,7 @@ func wait(op v1alpha1.OperationType, ordinal int, deadline time.Time, reason, fo
 }
 
 // waitStart returns when the same wait was first reported in the status, or the current time for a new wait.
-// It is used for waits whose start cannot be derived from anything else in the World.
+// It is used for waits whose start cannot be derived from anything else in the State.
 func (w *State) waitStart(op v1alpha1.OperationType, ordinal int, reason string) time.Time {
 	o := w.Operation
 	if o.Type == op && o.Ordinal == ordinal && o.Reason == reason && !o.StartedAt.IsZero() {

@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// TestTranscripts runs the data-driven cases in testdata. Each case has a comment, the command next, a World
+// TestTranscripts runs the data-driven cases in testdata. Each case has a comment, the command next, a State
 // in the notation of parseWorld, and after ---- the expected decision. Run with -rewrite to update the
 // expectations.
 func TestTranscripts(t *testing.T) {

@@ -2,9 +2,9 @@
 // the order of priorities, the conditions under which a member may be stopped or removed without losing
 // quorum, and the deadline of each wait.
 //
-// Next is a pure function from the observed state (World) to a Decision, which is either exactly one step or
+// Next is a pure function from the observed state (State) to a Decision, which is either exactly one step or
 // a wait with a deadline, each with a reason. The planner keeps no state between calls, so the operator can
-// be restarted between any two steps. The controller builds the World, executes the step, and updates the
+// be restarted between any two steps. The controller builds the State, executes the step, and updates the
 // status.
 package cluster
 
