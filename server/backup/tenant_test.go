@@ -38,7 +38,7 @@ type multiTenantCluster struct {
 
 func startMultiTenantCluster(t *testing.T, engine string, members int) *multiTenantCluster {
 	t.Helper()
-	l := &multiTenantCluster{owner: member.Certificates(t, "server", "root"), tenant: member.Certificates(t, "root", "writer")}
+	l := &multiTenantCluster{owner: member.WriteCerts(t, "server", "root"), tenant: member.WriteCerts(t, "root", "writer")}
 	var clients, peers, cluster []string
 	for i := range members {
 		clients, peers = append(clients, freeport.On("127.0.0.1")), append(peers, freeport.On("127.0.0.1"))

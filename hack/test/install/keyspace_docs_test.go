@@ -21,7 +21,7 @@ func TestKeyspaceDocsWorkAsWritten(t *testing.T) {
 	_, port, _ := strings.Cut(address, ":")
 	one.replacements = append(one.replacements,
 		"etcdctl --endpoints", "env --unset=ETCDCTL_ENDPOINTS etcdctl --endpoints", ".org:2379", ".org:"+port)
-	ca, err := os.ReadFile(filepath.Join(member.Certificates(t, "tenant"), "ca.pem"))
+	ca, err := os.ReadFile(filepath.Join(member.WriteCerts(t, "tenant"), "ca.pem"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ func awaitArchived(t *testing.T, address string) (s pitr.ArchiverStatus) {
 	// requested after now.
 	after := time.Now()
 	for range 2 {
-		member.Eventually(t, member.Patience, func() error {
+		member.Eventually(t, member.RequestTimeout, func() error {
 			request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+address+"/status", nil)
 			if err != nil {
 				return err
@@ -51,7 +51,7 @@ func archiveAndRestore(t *testing.T, dest string, destFlags ...string) {
 	m := startSingleMember(t)
 	c := member.Connect(t, m)
 	put := func(value string) int64 {
-		r, err := c.Put(member.Within(t, member.Patience), "k", value)
+		r, err := c.Put(member.Timeout(t, member.RequestTimeout), "k", value)
 		if err != nil {
 			t.Fatal(err)
 		}

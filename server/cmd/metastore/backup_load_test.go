@@ -30,7 +30,7 @@ func startWithAddress(t *testing.T, engine string) (m *member.Member, own, admin
 	m = member.NewCluster(t, engine, 1, addressDomain)[0]
 	m.Start()
 	own, admin = m.ClientURL(), "http://localhost"+m.ClientAddr[len("127.0.0.1"):]
-	member.Eventually(t, member.Patience, func() error {
+	member.Eventually(t, member.RequestTimeout, func() error {
 		if _, errs, code := command(t, "keyspace", "create", atAddress, "--endpoints="+admin); code != 0 {
 			return errors.New(errs)
 		}
@@ -42,7 +42,7 @@ func startWithAddress(t *testing.T, engine string) (m *member.Member, own, admin
 // wantValue checks the value of the test key.
 func wantValue(t *testing.T, c *clientv3.Client, want string) {
 	t.Helper()
-	r, err := c.Get(member.Within(t, member.Patience), "k")
+	r, err := c.Get(member.Timeout(t, member.RequestTimeout), "k")
 	if err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != want {
 		t.Errorf("got %v, %v; want %s", r, err, want)
 	}
@@ -55,7 +55,7 @@ func TestBackupIsLoadedIntoAKeyspace(t *testing.T) {
 	c := member.Connect(t, m)
 	put := func(value string) {
 		t.Helper()
-		if _, err := c.Put(member.Within(t, member.Patience), "k", value); err != nil {
+		if _, err := c.Put(member.Timeout(t, member.RequestTimeout), "k", value); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -120,7 +120,7 @@ func TestLoadWaitsForASlowMember(t *testing.T) {
 	mustBackup(t, "take", "own", "--to", dest, "--endpoints", own)
 	slow := newStallingProxy(t, m.ClientAddr, 0, false)
 	p := startBackup(t, "load", "own", "--from", dest, "--endpoints", "http://"+slow.address)
-	member.Eventually(t, member.Patience, func() error {
+	member.Eventually(t, member.RequestTimeout, func() error {
 		if out := p.out.String(); !strings.Contains(out, "retrying with a longer timeout") {
 			return errors.New(out)
 		}
@@ -172,16 +172,16 @@ func TestSoakKilledLoadIsRepeated(t *testing.T) {
 	m, own, admin := startWithAddress(t, member.Engines()[0])
 	c := member.Connect(t, m)
 	for i := range 16 {
-		if _, err := c.Put(member.Within(t, member.Patience), fmt.Sprint("large ", i), string(make([]byte, 1<<20))); err != nil {
+		if _, err := c.Put(member.Timeout(t, member.RequestTimeout), fmt.Sprint("large ", i), string(make([]byte, 1<<20))); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := c.Put(member.Within(t, member.Patience), "k", "old"); err != nil {
+	if _, err := c.Put(member.Timeout(t, member.RequestTimeout), "k", "old"); err != nil {
 		t.Fatal(err)
 	}
 	dest := t.TempDir()
 	mustBackup(t, "take", "all", "--to", dest, "--endpoints", admin)
-	if _, err := c.Put(member.Within(t, member.Patience), "k", "new"); err != nil {
+	if _, err := c.Put(member.Timeout(t, member.RequestTimeout), "k", "new"); err != nil {
 		t.Fatal(err)
 	}
 	// The file has 16 MiB, so the load cannot finish before it is killed.
@@ -189,7 +189,7 @@ func TestSoakKilledLoadIsRepeated(t *testing.T) {
 	if err := killed.Start(); err != nil {
 		t.Fatal(err)
 	}
-	member.Eventually(t, member.Patience, func() error {
+	member.Eventually(t, member.RequestTimeout, func() error {
 		if files, err := filepath.Glob(filepath.Join(m.Dir, "*", "import-*.db")); err != nil || len(files) == 0 {
 			return fmt.Errorf("the member gets no file: %v", err)
 		}

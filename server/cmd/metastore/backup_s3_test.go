@@ -145,7 +145,7 @@ func TestBackupToS3SurvivesLostMember(t *testing.T) {
 	s.use()
 	at := s.args(s.address)
 	takeWithLostMember(t, partsOfUpload, append(at, "--to", "s3://backups")...)
-	for u := range s.client.ListIncompleteUploads(member.Within(t, 10*time.Second), "backups", "", true) {
+	for u := range s.client.ListIncompleteUploads(member.Timeout(t, 10*time.Second), "backups", "", true) {
 		t.Errorf("the bucket has an upload of %s: %v", u.Key, u.Err)
 	}
 	mustBackup(t, append([]string{"delete", "b", "--from", "s3://backups"}, at...)...)

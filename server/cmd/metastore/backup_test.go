@@ -79,7 +79,7 @@ func restoreArgs(m *member.Member, name, from string, more ...string) []string {
 // fillHistory writes keys with a compacted history, deletions and leases.
 func fillHistory(t *testing.T, c *clientv3.Client, keys int) {
 	t.Helper()
-	ctx := member.Within(t, time.Minute)
+	ctx := member.Timeout(t, time.Minute)
 	lease, err := c.Grant(ctx, 3600)
 	if err != nil {
 		t.Fatal(err)
@@ -107,11 +107,11 @@ func fillHistory(t *testing.T, c *clientv3.Client, keys int) {
 func wantMatchesManifest(t *testing.T, m *member.Member, want *backup.Manifest) {
 	t.Helper()
 	c := member.Connect(t, m)
-	h, err := c.HashKV(member.Within(t, 5*time.Second), m.ClientAddr, want.Revision)
+	h, err := c.HashKV(member.Timeout(t, 5*time.Second), m.ClientAddr, want.Revision)
 	if err != nil || h.Hash != want.Hash || max(h.CompactRevision, 0) != want.CompactRevision {
 		t.Errorf("%s has the hash %v, want %d of %d: %v", m.Name, h, want.Hash, want.CompactRevision, err)
 	}
-	r, err := c.Get(member.Within(t, 5*time.Second), "\x00", clientv3.WithFromKey(), clientv3.WithCountOnly(), clientv3.WithRev(want.Revision))
+	r, err := c.Get(member.Timeout(t, 5*time.Second), "\x00", clientv3.WithFromKey(), clientv3.WithCountOnly(), clientv3.WithRev(want.Revision))
 	if err != nil || r.Count != want.Keys {
 		t.Errorf("%s has the keys %v, want %d: %v", m.Name, r, want.Keys, err)
 	}
@@ -125,7 +125,7 @@ func TestBackupRestoresCluster(t *testing.T) {
 		members := member.StartCluster(t, engine, 3)
 		fillHistory(t, member.Connect(t, members...), 20)
 		dest, scratch := t.TempDir(), t.TempDir()
-		lead, err := member.Connect(t, member.Leader(t, members)).Status(member.Within(t, 5*time.Second), member.Leader(t, members).ClientAddr)
+		lead, err := member.Connect(t, member.Leader(t, members)).Status(member.Timeout(t, 5*time.Second), member.Leader(t, members).ClientAddr)
 		if err != nil {
 			t.Fatal(err)
 		}

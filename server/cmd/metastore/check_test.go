@@ -56,11 +56,11 @@ func TestSoakCheckAfterKill(t *testing.T) {
 			return nil
 		})
 		// Without history, the state is smaller than the WAL, so it is flushed.
-		r, err := c.Get(member.Within(t, member.Patience), "k")
+		r, err := c.Get(member.Timeout(t, member.RequestTimeout), "k")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.Compact(member.Within(t, member.Patience), r.Header.Revision); err != nil {
+		if _, err := c.Compact(member.Timeout(t, member.RequestTimeout), r.Header.Revision); err != nil {
 			t.Fatal(err)
 		}
 		member.Eventually(t, 2*time.Minute, func() error {
@@ -82,7 +82,7 @@ func TestSoakCheckAfterKill(t *testing.T) {
 		for _, m := range members {
 			m.Kill()
 		}
-		l.End()
+		l.Stop()
 
 		rev := int64(math.MaxInt64)
 		for _, m := range members {
@@ -100,7 +100,7 @@ func TestSoakCheckAfterKill(t *testing.T) {
 		}
 		member.StartAll(members)
 		l.Verify(t, member.Connect(t, members...))
-		h, err := member.Connect(t, members[0]).HashKV(member.Within(t, member.Patience), members[0].ClientAddr, rev)
+		h, err := member.Connect(t, members[0]).HashKV(member.Timeout(t, member.RequestTimeout), members[0].ClientAddr, rev)
 		if err != nil || h.Hash != want {
 			t.Errorf("the member tells %v, %v, check told %d", h, err, want)
 		}
@@ -113,7 +113,7 @@ func TestCheckPrints(t *testing.T) {
 	m.Start()
 	m.WaitServing()
 	mustKeyspace(t, m, "create", "tenant")
-	if _, err := member.Connect(t, m).Put(member.Within(t, member.Patience), "k", "v"); err != nil {
+	if _, err := member.Connect(t, m).Put(member.Timeout(t, member.RequestTimeout), "k", "v"); err != nil {
 		t.Fatal(err)
 	}
 	m.Terminate()

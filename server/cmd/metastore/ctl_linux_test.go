@@ -41,7 +41,7 @@ func startPod(t *testing.T, settings string) (*member.Member, ctl) {
 // Without flags, ctl connects to a member that requires TLS, a client certificate and a password.
 func TestCtlInAContainer(t *testing.T) {
 	t.Parallel()
-	dir := member.Certificates(t, "store-client-tls", "root")
+	dir := member.WriteCerts(t, "store-client-tls", "root")
 	file := func(name string) string { return filepath.Join(dir, name) }
 	_, c := startPod(t, "listen-client-urls: https://0.0.0.0:PORT\nadvertise-client-urls: https://store-0.store-peers.default.svc:PORT\n"+
 		"client-cert-auth: true\ntrusted-ca-file: "+file("ca.pem")+"\ncert-file: "+file("store-client-tls.pem")+"\nkey-file: "+file("store-client-tls.key")+"\n")

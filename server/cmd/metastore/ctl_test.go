@@ -27,7 +27,7 @@ const (
 )
 
 func TestLocalAccess(t *testing.T) {
-	dir := member.Certificates(t, "m")
+	dir := member.WriteCerts(t, "m")
 	cert, key := filepath.Join(dir, "m.pem"), filepath.Join(dir, "m.key")
 	for _, c := range []struct {
 		listen, advertise, want string
@@ -62,10 +62,10 @@ func TestLocalAccess(t *testing.T) {
 // If the member's certificate is not valid for client authentication, ctl warns unless another certificate is
 // specified.
 func TestCtlWithACertificateForServers(t *testing.T) {
-	dir := member.Certificates(t, member.ForServers)
+	dir := member.WriteCerts(t, member.ServerOnlyCert)
 	config := config.Default()
 	config.ListenClientURLs = []url.URL{{Scheme: "https", Host: "0.0.0.0:1"}}
-	config.ClientTLS.CertFile, config.ClientTLS.KeyFile = filepath.Join(dir, member.ForServers+".pem"), filepath.Join(dir, member.ForServers+".key")
+	config.ClientTLS.CertFile, config.ClientTLS.KeyFile = filepath.Join(dir, member.ServerOnlyCert+".pem"), filepath.Join(dir, member.ServerOnlyCert+".key")
 	if got, err := localAccessFromConfig(&config); err != nil || got.warning != "" {
 		t.Errorf("no client has to show a certificate: got %+v, %v", got, err)
 	}
@@ -83,8 +83,8 @@ func TestCtlWithACertificateForServers(t *testing.T) {
 // presents the previous one.
 func TestCtlBeforeTheMemberRestarts(t *testing.T) {
 	defer func(usual time.Duration) { handshakeTimeout = usual }(handshakeTimeout)
-	handshakeTimeout = member.Patience // a slow handshake would count as a failure
-	dir := member.Certificates(t, "store", "clients", "admin")
+	handshakeTimeout = member.RequestTimeout // a slow handshake would count as a failure
+	dir := member.WriteCerts(t, "store", "clients", "admin")
 	file := func(name string) string { return filepath.Join(dir, name) }
 	for authority, want := range map[string]string{"ca.pem": file("admin.pem"), "clients.pem": file("store.pem")} {
 		shown, err := tls.LoadX509KeyPair(file("store.pem"), file("store.key"))

@@ -17,14 +17,14 @@ import (
 // The browser test of the page is in hack/test/install.
 func TestDashboardWithTLSAndUsers(t *testing.T) {
 	t.Parallel()
-	dir := member.Certificates(t, "server")
+	dir := member.WriteCerts(t, "server")
 	file := func(name string) string { return filepath.Join(dir, name) }
 	m := member.New(t, "guarded", config.EngineMemory)
 	m.StartArgs(append(m.Args(), "--bcrypt-cost=4", "--cert-file="+file("server.pem"), "--key-file="+file("server.key"),
 		"--listen-client-urls=https://"+m.ClientAddr, "--advertise-client-urls=https://"+m.ClientAddr))
-	root := member.ConnectWith(t, dir, "server", m)
-	member.Eventually(t, member.StartPatience, func() error {
-		_, err := root.Get(member.Within(t, member.StartPatience), "x")
+	root := member.ConnectWithCert(t, dir, "server", m)
+	member.Eventually(t, member.StartTimeout, func() error {
+		_, err := root.Get(member.Timeout(t, member.StartTimeout), "x")
 		return err
 	})
 	member.EnableAuth(t, root)
@@ -51,8 +51,8 @@ func TestSoakDashboardOutlivesItsMember(t *testing.T) {
 	root := member.ConnectAs(t, "root", "top", members[1])
 	members[0].Terminate()
 	endTokens := func() {
-		member.Eventually(t, member.StartPatience, func() error {
-			_, err := root.UserChangePassword(member.Within(t, 10*time.Second), "root", "top")
+		member.Eventually(t, member.StartTimeout, func() error {
+			_, err := root.UserChangePassword(member.Timeout(t, 10*time.Second), "root", "top")
 			return err
 		})
 	}
@@ -76,7 +76,7 @@ func startDashboard(t *testing.T, flags ...string) (untilShown func(string)) {
 	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
 	return func(want string) {
 		t.Helper()
-		member.Eventually(t, member.StartPatience, func() error {
+		member.Eventually(t, member.StartTimeout, func() error {
 			response, err := http.Get("http://" + address)
 			if err != nil {
 				return err

@@ -22,7 +22,7 @@ func runUnprivileged(t *testing.T, args ...string) (output string, code int) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, to run a program as another user")
 	}
-	program, err := os.Open(member.Program) // other users cannot access the binary's directory
+	program, err := os.Open(member.Binary) // other users cannot access the binary's directory
 	if err != nil {
 		t.Fatal(err)
 	}

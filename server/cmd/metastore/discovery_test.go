@@ -102,7 +102,7 @@ func wantMembers(t *testing.T, members []*member.Member, n int) {
 	for _, m := range members {
 		m.WaitServing()
 		member.Eventually(t, 20*time.Second, func() error {
-			list, err := member.Connect(t, m).MemberList(member.Within(t, 5*time.Second))
+			list, err := member.Connect(t, m).MemberList(member.Timeout(t, 5*time.Second))
 			if err == nil && len(list.Members) != n {
 				err = fmt.Errorf("%s knows %v", m.Name, list.Members)
 			}
@@ -144,7 +144,7 @@ func TestDiscoverBySRV(t *testing.T) {
 func TestJoinerDiscoversAgain(t *testing.T) {
 	t.Parallel()
 	members := member.NewCluster(t, member.Engines()[0], 1)
-	joiner := member.Joiner(t, "joiner", member.Engines()[0], nil)
+	joiner := member.NewJoiner(t, "joiner", member.Engines()[0], nil)
 	dns := startDNS(t, "_etcd-server._tcp.test.", []*member.Member{members[0], joiner}, 0)
 	joiner.Env = append(joiner.Env, dns)
 	members[0].Start()
@@ -177,7 +177,7 @@ func TestSoakSlowDNS(t *testing.T) {
 		_, port, _ := net.SplitHostPort(m.PeerAddr)
 		m.AdvertisedAddr, m.Env = fmt.Sprintf("host%d.test:%s", i, port), append(m.Env, dns)
 	}
-	member.Introduce(members)
+	member.SetInitialCluster(members)
 	member.StartAll(members)
 }
 
@@ -186,7 +186,7 @@ func TestDiscoverByToken(t *testing.T) {
 	t.Parallel()
 	registry := member.StartCluster(t, member.Engines()[0], 1)
 	c := member.Connect(t, registry...)
-	ctx := member.Within(t, time.Minute)
+	ctx := member.Timeout(t, time.Minute)
 	discovery := []string{"--discovery-token=tok", "--discovery-endpoints=http://" + registry[0].ClientAddr}
 	early := member.New(t, "early", member.Engines()[0])
 	startWithoutInitialCluster(early, discovery...)
@@ -217,7 +217,7 @@ func TestDiscoverByToken(t *testing.T) {
 func TestDiscoveryEndsWithASignal(t *testing.T) {
 	t.Parallel()
 	registry := member.StartCluster(t, member.Engines()[0], 1)
-	if _, err := member.Connect(t, registry...).Put(member.Within(t, time.Minute), "/_etcd/registry/tok/_config/size", "2"); err != nil {
+	if _, err := member.Connect(t, registry...).Put(member.Timeout(t, time.Minute), "/_etcd/registry/tok/_config/size", "2"); err != nil {
 		t.Fatal(err)
 	}
 	m := member.New(t, "alone", member.Engines()[0])

@@ -164,7 +164,7 @@ func (c ctl) maintenance(members []*member.Member) {
 	if other == lead {
 		other = members[1]
 	}
-	s, err := member.Connect(c.t, other).Status(member.Within(c.t, 5*time.Second), other.ClientAddr)
+	s, err := member.Connect(c.t, other).Status(member.Timeout(c.t, 5*time.Second), other.ClientAddr)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -176,7 +176,7 @@ func (c ctl) maintenance(members []*member.Member) {
 
 func (c ctl) members(engine string, members []*member.Member) {
 	c.t.Helper()
-	m := member.Joiner(c.t, "joiner", engine, members)
+	m := member.NewJoiner(c.t, "joiner", engine, members)
 	member.Eventually(c.t, 20*time.Second, func() error {
 		out, err := c.command("member", "add", "joiner", "--learner", "--peer-urls=http://"+m.PeerAddr).CombinedOutput()
 		if err != nil {
@@ -214,7 +214,7 @@ func (c ctl) memberID(m *member.Member) uint64 {
 		c.t.Fatal(err)
 	}
 	defer cl.Close()
-	if list, err = cl.MemberList(member.Within(c.t, 5*time.Second)); err != nil {
+	if list, err = cl.MemberList(member.Timeout(c.t, 5*time.Second)); err != nil {
 		c.t.Fatal(err)
 	}
 	for _, o := range list.Members {

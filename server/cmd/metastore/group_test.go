@@ -49,7 +49,7 @@ func addGroups(t *testing.T, members []*member.Member) {
 	for id := 2; id <= groupCount; id++ {
 		onGroups(t, members[0]).want(fmt.Sprintf("Group %d is ready", id), "add")
 	}
-	member.Eventually(t, member.StartPatience, func() error {
+	member.Eventually(t, member.StartTimeout, func() error {
 		for _, m := range members {
 			leads := map[uint64]int{}
 			all := listGroups(t, m)
@@ -68,7 +68,7 @@ func addGroups(t *testing.T, members []*member.Member) {
 // A new keyspace is placed in the group with the fewest keyspaces, unless that group is electing a leader.
 func putInGroup(t *testing.T, m *member.Member, group int, name string, how ...string) {
 	t.Helper()
-	member.Eventually(t, member.StartPatience, func() error {
+	member.Eventually(t, member.StartTimeout, func() error {
 		mustKeyspace(t, m, how...)
 		got := mustKeyspace(t, m, "get", name)
 		if strings.Contains(strings.ReplaceAll(got, " ", ""), fmt.Sprintf("Group:%d\n", group)) {
@@ -165,7 +165,7 @@ func TestSoakKeyspacesInGroups(t *testing.T) {
 func useThroughAll(t *testing.T, members []*member.Member, name string) (awaitExpiry func()) {
 	t.Helper()
 	const leaseSeconds = 10
-	ctx := member.Within(t, 2*time.Minute)
+	ctx := member.Timeout(t, 2*time.Minute)
 	watch := keyspaceClient(t, name, members[0]).Watch(ctx, "from-", clientv3.WithPrefix(), clientv3.WithRev(1))
 	lease, err := keyspaceClient(t, name, members[1]).Grant(ctx, leaseSeconds)
 	if err != nil {
@@ -223,7 +223,7 @@ func restoreGroups(t *testing.T, members []*member.Member, want map[string]strin
 	}
 	onGroups(t, m).want("Group 2 is ready", "add")
 	putInGroup(t, m, 2, "new", "create", "new")
-	if _, err := keyspaceClient(t, "new", m).Put(member.Within(t, 10*time.Second), "k", "v"); err != nil {
+	if _, err := keyspaceClient(t, "new", m).Put(member.Timeout(t, 10*time.Second), "k", "v"); err != nil {
 		t.Error(err)
 	}
 }
@@ -249,7 +249,7 @@ func TestGroupCommandsWithUsers(t *testing.T) {
 	keyspaces := subcommands{t, []string{"keyspace", "--endpoints=" + m.ClientURL(), "--user=root:top"}}
 	keyspaces.want("is ready", "create", "tenant")
 	tenant := metastorepb.NewGroupsClient(keyspaceClient(t, "tenant", m).ActiveConnection())
-	ctx := member.Within(t, member.Patience)
+	ctx := member.Timeout(t, member.RequestTimeout)
 	_, added := tenant.Add(ctx, &metastorepb.GroupAddRequest{})
 	_, listed := tenant.List(ctx, &metastorepb.GroupListRequest{})
 	for what, err := range map[string]error{"add": added, "list": listed} {

@@ -65,7 +65,7 @@ func TestLogThatNobodyReads(t *testing.T) {
 	}
 	defer func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }()
 	c := member.Connect(t, m)
-	ctx := member.Within(t, member.StartPatience)
+	ctx := member.Timeout(t, member.StartTimeout)
 	for i := range 300 {
 		if _, err := c.Put(ctx, fmt.Sprint(i), "v"); err != nil {
 			t.Fatalf("put %d: %v", i, err)
@@ -108,7 +108,7 @@ func TestLastLineArrives(t *testing.T) {
 	if err := errors.Join(cmd.Start(), w.Close()); err != nil {
 		t.Fatal(err)
 	}
-	member.Eventually(t, member.Patience, func() error { // wait until the member has opened the data directory
+	member.Eventually(t, member.RequestTimeout, func() error { // wait until the member has opened the data directory
 		_, err := os.Stat(filepath.Join(m.Dir, "LOCK"))
 		return err
 	})
@@ -140,7 +140,7 @@ func TestLogReaderExits(t *testing.T) {
 	}
 	defer func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }()
 	c := member.Connect(t, m)
-	ctx := member.Within(t, member.StartPatience)
+	ctx := member.Timeout(t, member.StartTimeout)
 	if _, err := bufio.NewReader(r).ReadString('\n'); err != nil {
 		t.Fatal(err)
 	}

@@ -38,7 +38,7 @@ func TestMain(m *testing.M) {
 		ctlv3.MustStart()
 		os.Exit(0)
 	}
-	member.Program, member.Env = os.Args[0], []string{asServer + "=1"}
+	member.Binary, member.Env = os.Args[0], []string{asServer + "=1"}
 	_ = flag.Set("test.parallel", "8") // most tests wait for members; the command line overrides this
 	os.Exit(m.Run())
 }

@@ -34,7 +34,7 @@ func TestProxies(t *testing.T) {
 			p := startProxy(t, members, args...)
 			p.WaitServing()
 			c := member.Connect(t, p)
-			ctx := member.Within(t, time.Minute)
+			ctx := member.Timeout(t, time.Minute)
 			watch := c.Watch(ctx, "k", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
 			if r := <-watch; !r.Created {
 				t.Fatalf("watch: %v", r)
@@ -78,7 +78,7 @@ func TestProxies(t *testing.T) {
 			p.Terminate()
 		})
 	}
-	r, err := member.Connect(t, members...).Get(member.Within(t, time.Minute), "ns/k", clientv3.WithPrefix(), clientv3.WithCountOnly())
+	r, err := member.Connect(t, members...).Get(member.Timeout(t, time.Minute), "ns/k", clientv3.WithPrefix(), clientv3.WithCountOnly())
 	if err != nil || r.Count != 10 {
 		t.Errorf("keys of the namespace: %v, %v", r, err)
 	}

@@ -105,7 +105,7 @@ func unpack(t *testing.T, packed string) string {
 
 func (want *recordedEtcd) compare(t *testing.T, c *clientv3.Client) {
 	t.Helper()
-	ctx := member.Within(t, time.Minute)
+	ctx := member.Timeout(t, time.Minute)
 	for _, w := range want.Revisions {
 		g := rangeAll(t, c, w.Revision)
 		if !slices.EqualFunc(g.Kvs, w.KVs, sameKV) || len(w.KVs) == 0 {

@@ -22,7 +22,7 @@ func TestLogLinesOfEtcd(t *testing.T) {
 	m := member.New(t, "m", config.EngineMemory)
 	m.Start()
 	m.WaitServing()
-	c, ctx := member.Connect(t, m), member.Within(t, member.Patience)
+	c, ctx := member.Connect(t, m), member.Timeout(t, member.RequestTimeout)
 	for range 3 {
 		if _, err := c.Put(ctx, "k", "v"); err != nil {
 			t.Fatal(err)
@@ -31,7 +31,7 @@ func TestLogLinesOfEtcd(t *testing.T) {
 	if _, err := c.Compact(ctx, 3, clientv3.WithCompactPhysical()); err != nil {
 		t.Fatal(err)
 	}
-	for end := time.Now().Add(member.Patience); !strings.Contains(m.Output.String(), `"finished scheduled compaction"`); time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(member.RequestTimeout); !strings.Contains(m.Output.String(), `"finished scheduled compaction"`); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("no line about the compaction:\n%s", m.Output)
 		}
@@ -45,7 +45,7 @@ func TestLogLinesOfEtcd(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.Start()
-	if code := m.ExitCode(member.Patience); code != exit.Corrupt || !strings.Contains(m.Output.String(), fmt.Sprintf(`"level":%q`, "fatal")) {
+	if code := m.ExitCode(member.RequestTimeout); code != exit.Corrupt || !strings.Contains(m.Output.String(), fmt.Sprintf(`"level":%q`, "fatal")) {
 		t.Errorf("exit code %d, and no line of the level fatal:\n%s", code, m.Output)
 	}
 }

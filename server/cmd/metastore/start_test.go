@@ -95,7 +95,7 @@ func TestConfigFile(t *testing.T) {
 		"initial-cluster: from-file=http://" + m.PeerAddr + "\n")
 	m.StartArgs([]string{"--config-file=" + file})
 	m.WaitServing()
-	list, err := member.Connect(t, m).MemberList(member.Within(t, 5*time.Second))
+	list, err := member.Connect(t, m).MemberList(member.Timeout(t, 5*time.Second))
 	if err != nil || list.Members[0].Name != "from-file" {
 		t.Fatalf("%v, %v", list, err)
 	}

@@ -35,7 +35,7 @@ func TestSystemdNotification(t *testing.T) {
 	}()
 	members[0].Env = []string{"NOTIFY_SOCKET=" + path}
 	members[0].Start()
-	member.Eventually(t, member.StartPatience, func() error {
+	member.Eventually(t, member.StartTimeout, func() error {
 		conn, err := net.Dial("tcp", members[0].ClientAddr)
 		if err == nil {
 			err = conn.Close()

@@ -26,18 +26,18 @@ const callTimeout = 20 * time.Second
 
 // step is an action that is run against every server.
 type step interface {
-	play(ctx context.Context, s *side) answer
+	play(ctx context.Context, s *server) result
 	String() string
 }
 
 // result is everything that a server returned for a step.
-type answer struct {
+type result struct {
 	messages []proto.Message
 	err      error
 }
 
 // String formats the whole result, for reporting a difference.
-func (a answer) String() string {
+func (a result) String() string {
 	var out []string
 	for _, m := range a.messages {
 		out = append(out, prototext.MarshalOptions{}.Format(m))
@@ -49,7 +49,7 @@ func (a answer) String() string {
 }
 
 // difference names the part in which two results of the same step differ, or returns "" if they are equal.
-func difference(want, got answer) string {
+func difference(want, got result) string {
 	w, g := status.Convert(want.err), status.Convert(got.err)
 	switch {
 	case w.Code() != g.Code() || w.Message() != g.Message() || len(w.Details()) != len(g.Details()):
@@ -67,8 +67,8 @@ func difference(want, got answer) string {
 
 // method describes one RPC method.
 type method struct {
-	input, output    protoreflect.MessageType
-	toServer, toUser bool
+	input, output                protoreflect.MessageType
+	clientStreams, serverStreams bool
 }
 
 // methods has every method of etcd's services, by full name.
@@ -108,7 +108,7 @@ func (c call) String() string {
 	return fmt.Sprintf("%s as %q: %s", c.method, c.as, prototext.MarshalOptions{}.Format(c.request))
 }
 
-func (c call) play(ctx context.Context, s *side) answer {
+func (c call) play(ctx context.Context, s *server) result {
 	ctx, cancel := context.WithTimeout(s.withToken(ctx, c.as), callTimeout)
 	defer cancel()
 	m := methods[c.method]
@@ -117,7 +117,7 @@ func (c call) play(ctx context.Context, s *side) answer {
 		if t, ok := r.(*pb.AuthenticateResponse); ok && a.err == nil {
 			s.tokens[c.request.(*pb.AuthenticateRequest).Name] = t.Token
 		}
-		clean(c.request, r)
+		normalize(c.request, r)
 		if l, ok := r.(*pb.MemberListResponse); ok && s.hidesPeers {
 			for _, m := range l.Members {
 				m.PeerURLs = nil
@@ -127,7 +127,7 @@ func (c call) play(ctx context.Context, s *side) answer {
 	return a
 }
 
-func (s *side) withToken(ctx context.Context, user string) context.Context {
+func (s *server) withToken(ctx context.Context, user string) context.Context {
 	if token := s.tokens[user]; user != "" && token != "" {
 		return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, token)
 	}
@@ -135,26 +135,26 @@ func (s *side) withToken(ctx context.Context, user string) context.Context {
 }
 
 // call sends one request and reads all responses.
-func (m method) call(ctx context.Context, conn *grpc.ClientConn, name string, request any, options ...grpc.CallOption) answer {
-	if !m.toServer && !m.toUser {
+func (m method) call(ctx context.Context, conn *grpc.ClientConn, name string, request any, options ...grpc.CallOption) result {
+	if !m.clientStreams && !m.serverStreams {
 		resp := m.output.New().Interface()
 		if err := conn.Invoke(ctx, name, request, resp, options...); err != nil {
-			return answer{err: err}
+			return result{err: err}
 		}
-		return answer{messages: []proto.Message{resp}}
+		return result{messages: []proto.Message{resp}}
 	}
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: m.toServer, ServerStreams: m.toUser}, name, options...)
+	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: m.clientStreams, ServerStreams: m.serverStreams}, name, options...)
 	if err != nil {
-		return answer{err: err}
+		return result{err: err}
 	}
 	// On io.EOF, RecvMsg returns the reason why the request could not be sent.
 	if err := stream.SendMsg(request); err != nil && !errors.Is(err, io.EOF) {
-		return answer{err: err}
+		return result{err: err}
 	}
 	if err := stream.CloseSend(); err != nil {
-		return answer{err: err}
+		return result{err: err}
 	}
-	var a answer
+	var a result
 	for {
 		resp := m.output.New().Interface()
 		err := stream.RecvMsg(resp)
@@ -174,7 +174,7 @@ type awaitExpiry struct{ id int64 }
 
 func (e awaitExpiry) String() string { return fmt.Sprintf("lease %d ends", e.id) }
 
-func (e awaitExpiry) play(ctx context.Context, s *side) answer {
+func (e awaitExpiry) play(ctx context.Context, s *server) result {
 	ctx, cancel := context.WithTimeout(s.withToken(ctx, "root"), callTimeout)
 	defer cancel()
 	for ; ; time.Sleep(10 * time.Millisecond) {
@@ -183,11 +183,11 @@ func (e awaitExpiry) play(ctx context.Context, s *side) answer {
 			continue
 		}
 		if err != nil {
-			return answer{err: err}
+			return result{err: err}
 		}
 		if r.TTL < 0 && r.GrantedTTL == 0 { // The lease is revoked, not just overdue.
-			cleanHeader(r.Header)
-			return answer{messages: []proto.Message{r}}
+			normalizeHeader(r.Header)
+			return result{messages: []proto.Message{r}}
 		}
 	}
 }

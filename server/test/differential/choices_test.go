@@ -8,7 +8,7 @@ import (
 
 // caller returns the user who sends the next request.
 func (w *workload) caller() string {
-	if !w.g.checked && w.g.chance(90) {
+	if !w.g.authEnabled && w.g.chance(90) {
 		return ""
 	}
 	return w.g.pick("root", "root", "root", "root", "u1", "u1", "u2", "u2", "u3", "")
@@ -31,20 +31,20 @@ func (w *workload) next() step {
 	case n < 880:
 		return w.lease(as)
 	case n < 900:
-		if len(w.watchers) < mostWatchers {
+		if len(w.watchers) < maxWatchers {
 			return createWatch{as, g.watch()}
 		}
 		return w.call(as, pb.Maintenance_Status_FullMethodName, &pb.StatusRequest{})
 	case n < 925:
-		method, r := g.manage()
+		method, r := g.authRequest()
 		return w.call(as, method, r)
 	case n < 940:
 		user := g.user()
 		return w.call("", pb.Auth_Authenticate_FullMethodName, &pb.AuthenticateRequest{Name: user, Password: g.pick(user, user, user, user, "wrong", "")})
 	case n < 950:
-		return w.call(as, pb.KV_Compact_FullMethodName, w.refusedCompaction())
+		return w.call(as, pb.KV_Compact_FullMethodName, w.invalidCompaction())
 	}
-	return w.upkeep(as)
+	return w.maintenanceRequest(as)
 }
 
 func (w *workload) lease(as string) step {
@@ -65,7 +65,7 @@ func (w *workload) lease(as string) step {
 
 // invalidCompaction returns a request to compact to a revision that is already compacted or does not exist
 // yet. It avoids revision 0 before the first compaction, because etcd accepts that and stores a hash for it.
-func (w *workload) refusedCompaction() *pb.CompactionRequest {
+func (w *workload) invalidCompaction() *pb.CompactionRequest {
 	rev := w.g.rev + 1_000_000
 	if w.g.compacted > 0 && w.g.chance(50) {
 		rev = w.g.rng.Int64N(w.g.compacted + 1)
@@ -75,21 +75,21 @@ func (w *workload) refusedCompaction() *pb.CompactionRequest {
 
 // invalidMemberChange returns a membership change that is rejected: the member does not exist, or the URL is
 // invalid or in use.
-func (w *workload) changeMembers(as string) step {
+func (w *workload) invalidMemberChange(as string) step {
 	if w.g.chance(50) {
 		return w.call(as, pb.Cluster_MemberRemove_FullMethodName, &pb.MemberRemoveRequest{ID: uint64(w.g.rng.IntN(3))})
 	}
 	return w.call(as, pb.Cluster_MemberAdd_FullMethodName, &pb.MemberAddRequest{PeerURLs: []string{w.g.pick("http://127.0.0.1:0", "127.0.0.1:0")}})
 }
 
-func (w *workload) upkeep(as string) step {
+func (w *workload) maintenanceRequest(as string) step {
 	g := w.g
 	switch g.rng.IntN(8) {
 	case 0, 1:
 		if g.recreates {
 			return w.call(as, pb.Maintenance_Status_FullMethodName, &pb.StatusRequest{})
 		}
-		return w.call(as, pb.Maintenance_HashKV_FullMethodName, &pb.HashKVRequest{Revision: w.hashable()})
+		return w.call(as, pb.Maintenance_HashKV_FullMethodName, &pb.HashKVRequest{Revision: w.hashableRevision()})
 	case 2:
 		return w.call(as, pb.Maintenance_Status_FullMethodName, &pb.StatusRequest{})
 	case 3:
@@ -98,7 +98,7 @@ func (w *workload) upkeep(as string) step {
 		if w.inKeyspace {
 			return w.call(as, pb.Auth_AuthStatus_FullMethodName, &pb.AuthStatusRequest{})
 		}
-		return w.changeMembers(as)
+		return w.invalidMemberChange(as)
 	case 6:
 		return w.call(as, pb.Maintenance_Alarm_FullMethodName, &pb.AlarmRequest{})
 	}
@@ -107,7 +107,7 @@ func (w *workload) upkeep(as string) step {
 
 // hashableRevision returns a revision that was never the target of a compaction. For such a target, etcd
 // returns the hash from the time of the compaction until it restarts.
-func (w *workload) hashable() int64 {
+func (w *workload) hashableRevision() int64 {
 	for {
 		if rev := w.g.revision(); !slices.Contains(w.compactions, rev) && !w.recreates(rev) {
 			return rev

@@ -10,19 +10,19 @@ import (
 
 // normalize removes from a response whatever may legitimately differ between servers: identities, file sizes,
 // random choices, and timing. For numbers, it preserves whether they were nonzero.
-func clean(request, answer proto.Message) {
-	if h, ok := answer.(interface{ GetHeader() *pb.ResponseHeader }); ok {
-		cleanHeader(h.GetHeader())
+func normalize(request, resp proto.Message) {
+	if h, ok := resp.(interface{ GetHeader() *pb.ResponseHeader }); ok {
+		normalizeHeader(h.GetHeader())
 	}
-	switch r := answer.(type) {
+	switch r := resp.(type) {
 	case *pb.RangeStreamResponse:
-		cleanHeader(r.RangeResponse.GetHeader())
+		normalizeHeader(r.RangeResponse.GetHeader())
 	case *pb.LeaseGrantResponse:
 		if request.(*pb.LeaseGrantRequest).ID == 0 {
 			r.ID = isSet(r.ID)
 		}
 	case *pb.LeaseTimeToLiveResponse:
-		if r.TTL > 0 && r.GrantedTTL-r.TTL <= callSeconds {
+		if r.TTL > 0 && r.GrantedTTL-r.TTL <= maxElapsedSeconds {
 			r.TTL = r.GrantedTTL
 		}
 		slices.SortFunc(r.Keys, slices.Compare)
@@ -42,33 +42,33 @@ func clean(request, answer proto.Message) {
 	case *pb.SnapshotResponse:
 		proto.Reset(r)
 	}
-	cleanMembers(answer)
+	normalizeMembers(resp)
 }
 
 // maxElapsedSeconds is how much of its TTL a lease may have used up. No run takes longer.
-const callSeconds = 3600
+const maxElapsedSeconds = 3600
 
-func cleanMembers(answer proto.Message) {
-	if r, ok := answer.(*pb.MemberAddResponse); ok {
-		cleanMember(r.Member)
+func normalizeMembers(resp proto.Message) {
+	if r, ok := resp.(*pb.MemberAddResponse); ok {
+		normalizeMember(r.Member)
 	}
-	if r, ok := answer.(interface{ GetMembers() []*pb.Member }); ok {
+	if r, ok := resp.(interface{ GetMembers() []*pb.Member }); ok {
 		members := r.GetMembers()
 		for _, m := range members {
-			cleanMember(m)
+			normalizeMember(m)
 		}
 		slices.SortFunc(members, func(a, b *pb.Member) int { return slices.Compare(a.PeerURLs, b.PeerURLs) })
 	}
 }
 
-func cleanMember(m *pb.Member) {
+func normalizeMember(m *pb.Member) {
 	if m != nil {
 		m.ID = isSet(m.ID)
 		m.ClientURLs = make([]string, len(m.ClientURLs))
 	}
 }
 
-func cleanHeader(h *pb.ResponseHeader) {
+func normalizeHeader(h *pb.ResponseHeader) {
 	if h != nil {
 		h.ClusterId, h.MemberId, h.RaftTerm = isSet(h.ClusterId), isSet(h.MemberId), isSet(h.RaftTerm)
 	}

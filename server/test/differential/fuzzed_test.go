@@ -18,57 +18,57 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-var oddOps = flag.Int("difftest.odd", 6_000, "number of malformed requests to send")
+var malformedOps = flag.Int("difftest.odd", 6_000, "number of malformed requests to send")
 
 // malformedSeed returns a fixed seed unless -difftest.seed is given, because a short run has to trigger many
 // different errors.
-func oddSeed() uint64 { return max(*seed, 1) }
+func malformedSeed() uint64 { return max(*seed, 1) }
 
 // runAndCompare runs the steps in order on all servers concurrently, checks that the results are the same,
 // and returns etcd's.
-func playAll(t testing.TB, sides []*side, steps ...step) []answer {
+func runAndCompare(t testing.TB, servers []*server, steps ...step) []result {
 	t.Helper()
-	answers := make([][]answer, len(sides))
+	results := make([][]result, len(servers))
 	var all sync.WaitGroup
-	for i, s := range sides {
+	for i, s := range servers {
 		all.Go(func() {
 			for _, step := range steps {
-				answers[i] = append(answers[i], step.play(t.Context(), s))
+				results[i] = append(results[i], step.play(t.Context(), s))
 			}
 		})
 	}
 	all.Wait()
 	for n, step := range steps {
-		want := answers[0][n]
-		for i, s := range sides[1:] {
-			if what := difference(want, answers[i+1][n]); what != "" {
-				t.Errorf("%s differs:\n%v\n%s:\n     %v\netcd:\n     %v", what, step, s.name, answers[i+1][n], want)
+		want := results[0][n]
+		for i, s := range servers[1:] {
+			if what := difference(want, results[i+1][n]); what != "" {
+				t.Errorf("%s differs:\n%v\n%s:\n     %v\netcd:\n     %v", what, step, s.name, results[i+1][n], want)
 			}
 		}
 	}
-	return answers[0]
+	return results[0]
 }
 
 // malformedRun is the state of one run of malformed requests.
-type odd struct {
-	t     testing.TB
-	sides []*side
-	o     oddities
-	names []string // the names of all methods
+type malformedRun struct {
+	t       testing.TB
+	servers []*server
+	gen     malformedGenerator
+	names   []string // the names of all methods
 	// authEnabled is set once authentication is enabled.
-	checked bool
+	authEnabled bool
 	// compactions has the target revision of each compaction.
 	compactions []int64
 	// skipped counts the requests that were not sent, by reason. errorsSeen counts the errors by message.
-	skipped, met map[string]int
-	sent         int
+	skipped, errorsSeen map[string]int
+	sent                int
 }
 
-func startOdd(t testing.TB) *odd {
+func startMalformedRun(t testing.TB) *malformedRun {
 	t.Helper()
-	o := &odd{
-		t: t, sides: startSides(t, limits{}), o: oddities{rand.New(rand.NewPCG(oddSeed(), 1))},
-		skipped: map[string]int{}, met: map[string]int{},
+	o := &malformedRun{
+		t: t, servers: startServers(t, serverOptions{}), gen: malformedGenerator{rand.New(rand.NewPCG(malformedSeed(), 1))},
+		skipped: map[string]int{}, errorsSeen: map[string]int{},
 	}
 	for name := range methods {
 		o.names = append(o.names, name)
@@ -78,14 +78,14 @@ func startOdd(t testing.TB) *odd {
 }
 
 // Malformed requests get the same response or error as in etcd, and leave the same state.
-func TestSoakSameAnswersToOddRequests(t *testing.T) {
+func TestSoakMalformedRequestsMatchEtcd(t *testing.T) {
 	t.Parallel()
-	o := startOdd(t)
-	o.play(*oddOps / 2)
-	o.checkUsers()
-	o.play(*oddOps - *oddOps/2)
-	t.Logf("seed %d: %d requests; not sent: %v", oddSeed(), o.sent, o.skipped)
-	t.Logf("%d different errors: %v", len(o.met), o.met)
+	o := startMalformedRun(t)
+	o.play(*malformedOps / 2)
+	o.enableAuth()
+	o.play(*malformedOps - *malformedOps/2)
+	t.Logf("seed %d: %d requests; not sent: %v", malformedSeed(), o.sent, o.skipped)
+	t.Logf("%d different errors: %v", len(o.errorsSeen), o.errorsSeen)
 	for _, want := range []error{
 		rpctypes.ErrGRPCEmptyKey, rpctypes.ErrGRPCInvalidSortOption, rpctypes.ErrGRPCKeyNotFound, rpctypes.ErrGRPCCompacted,
 		rpctypes.ErrGRPCFutureRev, rpctypes.ErrGRPCLeaseTTLTooLarge, rpctypes.ErrGRPCLeaseNotFound, rpctypes.ErrGRPCUserEmpty,
@@ -93,7 +93,7 @@ func TestSoakSameAnswersToOddRequests(t *testing.T) {
 		rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrGRPCMemberNotFound, rpctypes.ErrGRPCMemberBadURLs,
 		rpctypes.ErrGRPCBadLeaderTransferee, rpctypes.ErrGRPCWrongDowngradeVersionFormat,
 	} {
-		if text := status.Convert(want).Message(); !t.Failed() && o.met[text] == 0 {
+		if text := status.Convert(want).Message(); !t.Failed() && o.errorsSeen[text] == 0 {
 			t.Errorf("the run never met %q", text)
 		}
 	}
@@ -102,57 +102,57 @@ func TestSoakSameAnswersToOddRequests(t *testing.T) {
 // FuzzOddRequests compares the responses to fuzzed requests. A difference may depend on earlier requests in
 // the same run.
 func FuzzOddRequests(f *testing.F) {
-	o := startOdd(f)
+	o := startMalformedRun(f)
 	for n := range 200 {
 		method := n % len(o.names)
-		f.Add(uint8(method), o.o.body(methods[o.names[method]].input.Descriptor()))
+		f.Add(uint8(method), o.gen.body(methods[o.names[method]].input.Descriptor()))
 	}
 	f.Fuzz(func(t *testing.T, method uint8, body []byte) {
-		c := oddCall{method: o.names[int(method)%len(o.names)], body: body}
-		if o.unfit(c) != "" {
+		c := rawCall{method: o.names[int(method)%len(o.names)], body: body}
+		if o.skipReason(c) != "" {
 			return
 		}
-		o.learn(c, playAll(t, o.sides, append([]step{c}, o.makeUp(c.request())...)...)[0])
+		o.observe(c, runAndCompare(t, o.servers, append([]step{c}, o.undoSteps(c.request())...)...)[0])
 	})
 }
 
-func (o *odd) play(n int) {
+func (o *malformedRun) play(n int) {
 	o.t.Helper()
 	for ; n > 0 && !o.t.Failed(); n -= 50 {
 		var steps []step
 		for range 50 {
 			c := o.next()
-			steps = append(append(steps, c), o.makeUp(c.request())...)
+			steps = append(append(steps, c), o.undoSteps(c.request())...)
 		}
 		o.sent += len(steps)
-		for i, a := range playAll(o.t, o.sides, steps...) {
-			o.learn(steps[i], a)
+		for i, a := range runAndCompare(o.t, o.servers, steps...) {
+			o.observe(steps[i], a)
 		}
 	}
 }
 
 // malformedMetadata is unusual gRPC metadata to send with a request.
-var oddMetadata = [][]string{
+var malformedMetadata = [][]string{
 	{"token", "nobody's"}, {"token", ""}, {"token", "a.1"}, {"token", "a.b.c"}, {"token", "x.99999999999999999999"},
 	{"token", "1", "token", "2"}, {"authorization", "Bearer x"}, {"authorization", ""}, {"Token", "T"},
 	{"hasleader", "true"}, {"hasleader", "perhaps"}, {"hasleader", ""}, {"client-api-version", "2.0"},
 	{"client-api-version", ""}, {"grpcgateway-accept", "x"}, {"x-bin", "\x00\xff"},
 }
 
-func (o *odd) next() oddCall {
+func (o *malformedRun) next() rawCall {
 	for {
-		name := pickOf(o.o.rng, o.names)
-		if o.o.chance(50) { // Favor the methods with the most complex requests.
-			name = pickOf(o.o.rng, []string{pb.KV_Range_FullMethodName, pb.KV_Put_FullMethodName, pb.KV_Txn_FullMethodName, pb.Watch_Watch_FullMethodName})
+		name := pickRandom(o.gen.rng, o.names)
+		if o.gen.chance(50) { // Favor the methods with the most complex requests.
+			name = pickRandom(o.gen.rng, []string{pb.KV_Range_FullMethodName, pb.KV_Put_FullMethodName, pb.KV_Txn_FullMethodName, pb.Watch_Watch_FullMethodName})
 		}
-		c := oddCall{method: name, body: o.o.body(methods[name].input.Descriptor())}
-		if o.checked {
-			c.as = pickOf(o.o.rng, []string{"root", "root", "u1", "u1", ""})
+		c := rawCall{method: name, body: o.gen.body(methods[name].input.Descriptor())}
+		if o.authEnabled {
+			c.as = pickRandom(o.gen.rng, []string{"root", "root", "u1", "u1", ""})
 		}
-		if o.o.chance(10) {
-			c.md = pickOf(o.o.rng, oddMetadata)
+		if o.gen.chance(10) {
+			c.md = pickRandom(o.gen.rng, malformedMetadata)
 		}
-		why := o.unfit(c)
+		why := o.skipReason(c)
 		if why == "" {
 			return c
 		}
@@ -162,7 +162,7 @@ func (o *odd) next() oddCall {
 
 // undoSteps returns steps that immediately undo a request that would change all later responses, or whose
 // effect would expire at an unpredictable time.
-func (o *odd) makeUp(r proto.Message) []step {
+func (o *malformedRun) undoSteps(r proto.Message) []step {
 	switch r := r.(type) {
 	case *pb.AlarmRequest:
 		if r.Action == pb.AlarmRequest_ACTIVATE {
@@ -177,12 +177,12 @@ func (o *odd) makeUp(r proto.Message) []step {
 	return nil
 }
 
-func (o *odd) learn(s step, a answer) {
+func (o *malformedRun) observe(s step, a result) {
 	if a.err != nil {
-		o.met[status.Convert(a.err).Message()]++
+		o.errorsSeen[status.Convert(a.err).Message()]++
 		return
 	}
-	if c, ok := s.(oddCall); ok {
+	if c, ok := s.(rawCall); ok {
 		if r, ok := c.request().(*pb.CompactionRequest); ok {
 			o.compactions = append(o.compactions, r.Revision)
 		}
@@ -191,14 +191,14 @@ func (o *odd) learn(s step, a answer) {
 
 // skipReason returns why a call must not be sent, or "". Such a call would crash etcd, which runs in this
 // process, or make later responses differ.
-func (o *odd) unfit(c oddCall) string {
+func (o *malformedRun) skipReason(c rawCall) string {
 	r := c.request()
-	if o.checked && reversed(r) {
+	if o.authEnabled && hasReversedRange(r) {
 		return "etcd's response depends on the shape of its permission tree"
 	}
 	switch r := r.(type) {
 	case *pb.TxnRequest:
-		if keeps(r) && deletesToEnd(r) {
+		if usesIgnoreFlags(r) && hasOpenEndedDelete(r) {
 			return "etcd misses that the delete covers the same key, and panics"
 		}
 	case *pb.AlarmRequest:
@@ -226,7 +226,7 @@ func (o *odd) unfit(c oddCall) string {
 			return "the lease would expire during the run"
 		}
 	case *pb.AuthDisableRequest:
-		if o.checked {
+		if o.authEnabled {
 			return "authentication must stay enabled"
 		}
 	case *v3electionpb.LeaderRequest:
@@ -234,24 +234,24 @@ func (o *odd) unfit(c oddCall) string {
 			return "the stream would never end"
 		}
 	case *v3lockpb.LockRequest:
-		return waits(r.Lease)
+		return lockSkipReason(r.Lease)
 	case *v3electionpb.CampaignRequest:
-		return waits(r.Lease)
+		return lockSkipReason(r.Lease)
 	case *v3electionpb.ProclaimRequest:
 		if r.Leader != nil && r.Leader.Lease == 0 {
-			return serversLease
+			return skipServerLease
 		}
 	}
 	return ""
 }
 
-const serversLease = "the key would have a server-chosen lease ID"
+const skipServerLease = "the key would have a server-chosen lease ID"
 
 // lockSkipReason returns why a lock request must not be sent, or "". Only lease 7 acquires locks, so that no
 // request blocks on another owner.
-func waits(lease int64) string {
+func lockSkipReason(lease int64) string {
 	if lease == 0 {
-		return serversLease
+		return skipServerLease
 	}
 	if lease != 7 {
 		return "it would wait for the owner of lease 7"
@@ -260,7 +260,7 @@ func waits(lease int64) string {
 }
 
 // hasReversedRange reports whether any range in a message ends at or before its start key.
-func reversed(m proto.Message) bool {
+func hasReversedRange(m proto.Message) bool {
 	if m == nil {
 		return false
 	}
@@ -292,30 +292,30 @@ func reversed(m proto.Message) bool {
 }
 
 // anyOp reports whether match returns true for any operation of a transaction, including nested transactions.
-func anyOp(t *pb.TxnRequest, such func(*pb.RequestOp) bool) bool {
+func anyOp(t *pb.TxnRequest, match func(*pb.RequestOp) bool) bool {
 	return slices.ContainsFunc(slices.Concat(t.GetSuccess(), t.GetFailure()), func(op *pb.RequestOp) bool {
-		return such(op) || op.GetRequestTxn() != nil && anyOp(op.GetRequestTxn(), such)
+		return match(op) || op.GetRequestTxn() != nil && anyOp(op.GetRequestTxn(), match)
 	})
 }
 
-func keeps(t *pb.TxnRequest) bool {
+func usesIgnoreFlags(t *pb.TxnRequest) bool {
 	return anyOp(t, func(op *pb.RequestOp) bool {
 		return op.GetRequestPut().GetIgnoreValue() || op.GetRequestPut().GetIgnoreLease()
 	})
 }
 
-func deletesToEnd(t *pb.TxnRequest) bool {
+func hasOpenEndedDelete(t *pb.TxnRequest) bool {
 	return anyOp(t, func(op *pb.RequestOp) bool {
 		return bytes.Equal(op.GetRequestDeleteRange().GetRangeEnd(), []byte{0})
 	})
 }
 
 // enableAuth creates the test users and enables authentication.
-func (o *odd) checkUsers() {
+func (o *malformedRun) enableAuth() {
 	o.t.Helper()
-	o.checked = true
+	o.authEnabled = true
 	const root = "root"
-	playAll(o.t, o.sides,
+	runAndCompare(o.t, o.servers,
 		call{"", pb.Auth_UserAdd_FullMethodName, &pb.AuthUserAddRequest{Name: root, Password: root}},
 		call{"", pb.Auth_RoleAdd_FullMethodName, &pb.AuthRoleAddRequest{Name: root}},
 		call{"", pb.Auth_UserGrantRole_FullMethodName, &pb.AuthUserGrantRoleRequest{User: root, Role: root}},

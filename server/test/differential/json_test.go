@@ -12,7 +12,7 @@ import (
 )
 
 // validBodies has valid requests for the gRPC gateway, as input for mutate.
-var oddBodies = []struct{ path, body string }{
+var validBodies = []struct{ path, body string }{
 	{"/v3/kv/range", `{"key":"YQ==","range_end":"AA==","limit":"2","sort_order":"DESCEND","sort_target":"MOD","serializable":true}`},
 	{"/v3/kv/put", `{"key":"YQ==","value":"dg==","lease":"0","prev_kv":true,"ignore_value":false}`},
 	{"/v3/kv/deleterange", `{"key":"Yg==","range_end":"","prev_kv":true}`},
@@ -32,7 +32,7 @@ var oddBodies = []struct{ path, body string }{
 }
 
 // malformedJSON has JSON values of all types, and strings that are not valid JSON.
-var oddJSON = []string{
+var malformedJSON = []string{
 	`null`, `true`, `"true"`, `0`, `1`, `-1`, `1.5`, `1e3`, `"1e3"`, `1e99`, `"-1"`, `"1 "`, `""`, `"x"`, `"YQ=="`, `"YQ"`, `"_-8="`, `"***"`,
 	`[]`, `{}`, `[null]`, `[1,2]`, `["YQ=="]`, `{"key":"YQ=="}`, `99999999999999999999`, `"99999999999999999999"`, `0x1`, `NaN`, `nope`, `'x'`,
 	`"\ud800"`, "\"\xff\"", `"\u0000"`, `"READ"`, `2`, `77`, `"EQUAL"`, `[[[[[[[[]]]]]]]]`, ``, `,`, `}`, `"`,
@@ -44,38 +44,38 @@ var (
 )
 
 // mutate returns body with a random defect.
-func mutated(r *rand.Rand, body string) string {
+func mutate(r *rand.Rand, body string) string {
 	switch at := r.IntN(len(body)); r.IntN(10) {
 	case 0:
 		return body[:at]
 	case 1:
-		return body[:at] + pickOf(r, oddJSON) + body[at:]
+		return body[:at] + pickRandom(r, malformedJSON) + body[at:]
 	case 2:
-		return body + pickOf(r, oddJSON)
+		return body + pickRandom(r, malformedJSON)
 	case 3:
-		return strings.Replace(body, `{"`, `{"unknown":`+pickOf(r, oddJSON)+`,"`, 1)
+		return strings.Replace(body, `{"`, `{"unknown":`+pickRandom(r, malformedJSON)+`,"`, 1)
 	case 4: // duplicate field
 		return strings.TrimSuffix(body, "}") + "," + strings.TrimPrefix(body, "{")
 	case 5: // field name in a different case
 		return strings.Replace(body, `_`, ``, 1)
 	case 6:
-		return pickOf(r, oddJSON)
+		return pickRandom(r, malformedJSON)
 	}
 	values := jsonValue.FindAllStringIndex(body, -1)
 	v := values[r.IntN(len(values))]
-	return body[:v[0]+1] + pickOf(r, oddJSON) + body[v[1]:]
+	return body[:v[0]+1] + pickRandom(r, malformedJSON) + body[v[1]:]
 }
 
 // gatewayRequest is an HTTP request to the gRPC gateway.
-type oddHTTP struct{ method, path, kind, body string }
+type gatewayRequest struct{ method, path, contentType, body string }
 
-func (o oddHTTP) send(t *testing.T, addr string) string {
+func (o gatewayRequest) send(t *testing.T, addr string) string {
 	r, err := http.NewRequestWithContext(t.Context(), o.method, "http://"+addr+o.path, strings.NewReader(o.body))
 	if err != nil {
 		t.Error(err)
 		return ""
 	}
-	r.Header.Set("Content-Type", o.kind)
+	r.Header.Set("Content-Type", o.contentType)
 	resp, err := http.DefaultTransport.RoundTrip(r)
 	if err != nil {
 		return strings.ReplaceAll(err.Error(), addr, "ADDR")
@@ -88,19 +88,19 @@ func (o oddHTTP) send(t *testing.T, addr string) string {
 
 // For JSON of the wrong type, invalid JSON, and unknown paths and methods, the status and the body match
 // etcd's.
-func TestSameAnswersToOddJSON(t *testing.T) {
+func TestMalformedJSONMatchesEtcd(t *testing.T) {
 	t.Parallel()
-	rng := rand.New(rand.NewPCG(oddSeed(), 2))
-	var all []oddHTTP
-	for _, o := range oddBodies {
+	rng := rand.New(rand.NewPCG(malformedSeed(), 2))
+	var all []gatewayRequest
+	for _, o := range validBodies {
 		for range 60 {
-			all = append(all, oddHTTP{"POST", o.path, "application/json", mutated(rng, o.body)})
+			all = append(all, gatewayRequest{"POST", o.path, "application/json", mutate(rng, o.body)})
 		}
 		for _, method := range []string{"GET", "PUT", "DELETE", "HEAD", "PATCH", "OPTIONS", "post"} {
-			all = append(all, oddHTTP{method, o.path, "application/json", o.body})
+			all = append(all, gatewayRequest{method, o.path, "application/json", o.body})
 		}
 		for _, kind := range []string{"", "text/plain", "application/xml", "application/json; charset=latin1", "application/x-www-form-urlencoded", "*/*"} {
-			all = append(all, oddHTTP{"POST", o.path, kind, o.body})
+			all = append(all, gatewayRequest{"POST", o.path, kind, o.body})
 		}
 	}
 	const body = `{"key":"YQ=="}`
@@ -110,28 +110,28 @@ func TestSameAnswersToOddJSON(t *testing.T) {
 		"/v2/keys/a", "/v4/kv/range", "/v3/lease/../kv/range", "/v3/maintenance/nothing", "/v3/lock", "/v3/kv/range#x",
 	} {
 		for _, method := range []string{"POST", "GET"} {
-			all = append(all, oddHTTP{method, path, "application/json", body})
+			all = append(all, gatewayRequest{method, path, "application/json", body})
 		}
 	}
-	sides := startSides(t, limits{tcp: true})
-	answers := make([][]string, len(sides))
+	servers := startServers(t, serverOptions{tcp: true})
+	results := make([][]string, len(servers))
 	var playing sync.WaitGroup
-	for i, s := range sides {
+	for i, s := range servers {
 		playing.Go(func() {
 			for _, o := range all {
-				answers[i] = append(answers[i], o.send(t, s.addr))
+				results[i] = append(results[i], o.send(t, s.addr))
 			}
 		})
 	}
 	playing.Wait()
 	kinds := map[string]int{}
 	for n, o := range all {
-		kinds[answers[0][n][:3]]++
-		for i, s := range sides {
-			if got, want := answers[i][n], answers[0][n]; got != want {
+		kinds[results[0][n][:3]]++
+		for i, s := range servers {
+			if got, want := results[i][n], results[0][n]; got != want {
 				t.Errorf("%+q\n%s: %s\netcd: %s", o, s.name, got, want)
 			}
 		}
 	}
-	t.Logf("seed %d: %d requests, by status %v", oddSeed(), len(all), kinds)
+	t.Logf("seed %d: %d requests, by status %v", malformedSeed(), len(all), kinds)
 }

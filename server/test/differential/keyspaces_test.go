@@ -18,33 +18,33 @@ const keyspaceDomain = "stores.test"
 
 const (
 	// concurrentKeyspaces is the number of keyspaces, each of which runs its own workload.
-	keyspacesAtOnce = 3
+	concurrentKeyspaces = 3
 	// keyspaceOpsDivisor scales down each keyspace's number of requests, relative to the test of the default
 	// keyspace.
-	keyspaceShare = 10
+	keyspaceOpsDivisor = 10
 )
 
 // Several keyspaces of one member run separate random workloads concurrently. Each keyspace responds like an
 // etcd that runs only its workload.
-func TestSameAnswersAsEtcdInKeyspaces(t *testing.T) { testSameAnswersInKeyspaces(t, *wantedOps) }
+func TestSameAnswersAsEtcdInKeyspaces(t *testing.T) { testSameAnswersInKeyspaces(t, *workloadOps) }
 
 func TestSoakSameAnswersAsEtcdInKeyspaces(t *testing.T) { testSameAnswersInKeyspaces(t, soakOps) }
 
 func testSameAnswersInKeyspaces(t *testing.T, ops int) {
-	var members []*side
+	var members []*server
 	for _, engine := range engines() {
-		m := startMember(t, engine, limits{})
+		m := startMember(t, engine, serverOptions{})
 		m.conn = dial(t, m.addr)
 		members = append(members, m)
 	}
 	var all sync.WaitGroup
-	for i := range keyspacesAtOnce {
+	for i := range concurrentKeyspaces {
 		name := fmt.Sprintf("tenant-%d", i)
 		all.Go(func() {
 			t.Run(name, func(t *testing.T) {
-				w := newWorkload(t, keyspaceSides(t, members, name))
+				w := newWorkload(t, keyspaceServers(t, members, name))
 				w.inKeyspace = true
-				w.run(ops / keyspaceShare)
+				w.run(ops / keyspaceOpsDivisor)
 			})
 		})
 	}
@@ -52,26 +52,26 @@ func testSameAnswersInKeyspaces(t *testing.T, ops int) {
 }
 
 // keyspaceServers returns a new etcd, and a new keyspace on each member.
-func keyspaceSides(t *testing.T, members []*side, name string) []*side {
+func keyspaceServers(t *testing.T, members []*server, name string) []*server {
 	t.Helper()
-	etcd := startEtcd(t, limits{})
+	etcd := startEtcd(t, serverOptions{})
 	etcd.conn = dial(t, etcd.addr)
-	sides := []*side{etcd}
+	servers := []*server{etcd}
 	for _, m := range members {
 		createKeyspace(t, m, name)
-		sides = append(sides, &side{
+		servers = append(servers, &server{
 			name: m.name + " " + name, addr: m.addr,
 			conn: dial(t, m.addr, grpc.WithAuthority(name+"."+keyspaceDomain)),
 		})
 	}
-	for _, s := range sides {
+	for _, s := range servers {
 		s.tokens, s.hidesPeers = map[string]string{}, true
 	}
-	return sides
+	return servers
 }
 
 // createKeyspace creates a keyspace with etcd's default limits.
-func createKeyspace(t *testing.T, m *side, name string) {
+func createKeyspace(t *testing.T, m *server, name string) {
 	t.Helper()
 	quota, noLimit := int64(2<<30), int64(-1)
 	r := &metastorepb.KeyspaceCreateRequest{Name: name, Settings: &metastorepb.KeyspaceSettings{QuotaBytes: &quota, RequestsPerSecond: &noLimit}}

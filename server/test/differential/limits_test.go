@@ -21,7 +21,7 @@ const (
 )
 
 // putOfSize returns a put request whose encoding has size bytes.
-func putOf(size int) *pb.PutRequest {
+func putOfSize(size int) *pb.PutRequest {
 	r := &pb.PutRequest{Key: []byte("large")}
 	r.Value = make([]byte, size-proto.Size(r)-5)
 	r.Value = make([]byte, len(r.Value)+size-proto.Size(r))
@@ -29,26 +29,26 @@ func putOf(size int) *pb.PutRequest {
 }
 
 // largeCall is a call with gRPC call options. It prints the size of its request instead of the content.
-type sized struct {
+type largeCall struct {
 	call
 	options []grpc.CallOption
 }
 
-func (c sized) String() string {
+func (c largeCall) String() string {
 	return fmt.Sprintf("%s, %d bytes, %v", c.method, proto.Size(c.request), c.options)
 }
 
-func (c sized) play(ctx context.Context, s *side) answer {
+func (c largeCall) play(ctx context.Context, s *server) result {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	a := methods[c.method].call(ctx, s.conn, c.method, c.request, c.options...)
 	for _, r := range a.messages {
-		clean(c.request, r)
+		normalize(c.request, r)
 	}
 	return a
 }
 
-func ops(n int) []*pb.RequestOp {
+func putOps(n int) []*pb.RequestOp {
 	all := make([]*pb.RequestOp, n)
 	for i := range all {
 		all[i] = &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: fmt.Append(nil, "op", i)}}}
@@ -56,14 +56,14 @@ func ops(n int) []*pb.RequestOp {
 	return all
 }
 
-func nested(outer, inner int) *pb.TxnRequest {
-	t := &pb.TxnRequest{Success: ops(outer - 1)}
-	in := &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{Failure: ops(inner)}}}
+func nestedTxn(outer, inner int) *pb.TxnRequest {
+	t := &pb.TxnRequest{Success: putOps(outer - 1)}
+	in := &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{Failure: putOps(inner)}}}
 	t.Success = append(t.Success, in)
 	return t
 }
 
-func compares(n int) *pb.TxnRequest {
+func txnWithCompares(n int) *pb.TxnRequest {
 	t := &pb.TxnRequest{}
 	for range n {
 		t.Compare = append(t.Compare, &pb.Compare{Key: []byte("a")})
@@ -72,31 +72,31 @@ func compares(n int) *pb.TxnRequest {
 }
 
 // Messages at and just above each limit get the same responses as in etcd, with and without compression.
-func TestSameAnswersAtTheLimits(t *testing.T) {
+func TestRequestLimitsMatchEtcd(t *testing.T) {
 	t.Parallel()
-	sides := startSides(t, limits{})
+	servers := startServers(t, serverOptions{})
 	var steps []step
 	add := func(method string, r proto.Message, o ...grpc.CallOption) {
-		steps = append(steps, sized{call{"", method, r}, o})
+		steps = append(steps, largeCall{call{"", method, r}, o})
 	}
 	// etcd adds about 18 bytes to a request before it checks the size.
 	for _, size := range []int{
 		requestLimit - 30, requestLimit, requestLimit + 1, messageLimit - 1, messageLimit, messageLimit + 1, 2 * messageLimit,
 	} {
-		add(pb.KV_Put_FullMethodName, putOf(size))
-		add(pb.KV_Put_FullMethodName, putOf(size), grpc.UseCompressor(gzip.Name))
+		add(pb.KV_Put_FullMethodName, putOfSize(size))
+		add(pb.KV_Put_FullMethodName, putOfSize(size), grpc.UseCompressor(gzip.Name))
 		// The proposal size limit does not apply to reads.
 		add(pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: make([]byte, size-5)})
 		add(pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: []*pb.RequestOp{
-			{Request: &pb.RequestOp_RequestPut{RequestPut: putOf(size - 10)}}}})
+			{Request: &pb.RequestOp_RequestPut{RequestPut: putOfSize(size - 10)}}}})
 		add(pb.Auth_RoleDelete_FullMethodName, &pb.AuthRoleDeleteRequest{Role: string(make([]byte, size-5))})
 		add(pb.KV_DeleteRange_FullMethodName, &pb.DeleteRangeRequest{Key: make([]byte, size-5)})
 	}
 	for _, n := range []int{127, 128, 129} {
-		add(pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: ops(n)})
-		add(pb.KV_Txn_FullMethodName, &pb.TxnRequest{Failure: ops(n)})
-		add(pb.KV_Txn_FullMethodName, compares(n))
-		add(pb.KV_Txn_FullMethodName, nested(28, n-28))
+		add(pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: putOps(n)})
+		add(pb.KV_Txn_FullMethodName, &pb.TxnRequest{Failure: putOps(n)})
+		add(pb.KV_Txn_FullMethodName, txnWithCompares(n))
+		add(pb.KV_Txn_FullMethodName, nestedTxn(28, n-28))
 	}
 	// Build a response that exceeds a gRPC client's default limit of 4 MiB.
 	for i := range 4 {
@@ -106,11 +106,11 @@ func TestSameAnswersAtTheLimits(t *testing.T) {
 	add(pb.KV_Range_FullMethodName, whole)
 	add(pb.KV_Range_FullMethodName, whole, grpc.MaxCallRecvMsgSize(4<<20))
 	add(pb.KV_Range_FullMethodName, whole, grpc.UseCompressor(gzip.Name))
-	playAll(t, sides, steps...)
+	runAndCompare(t, servers, steps...)
 }
 
 // openWatchStream opens a long-lived watch stream, and waits until its watcher is created.
-func hold(ctx context.Context, s *side) error {
+func openWatchStream(ctx context.Context, s *server) error {
 	w, err := pb.NewWatchClient(s.conn).Watch(ctx)
 	if err != nil {
 		return err
@@ -128,20 +128,20 @@ func hold(ctx context.Context, s *side) error {
 
 // A connection accepts a thousand concurrent streams by default, or up to the configured limit. Further
 // streams wait.
-func TestSameStreams(t *testing.T) {
+func TestStreamLimitMatchesEtcd(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		limit   uint32
 		streams int
 		more    bool // one more RPC succeeds
 	}{{0, 1000, true}, {100, 99, true}, {100, 100, false}} {
-		for _, s := range startSides(t, limits{maxStreams: c.limit}) {
+		for _, s := range startServers(t, serverOptions{maxStreams: c.limit}) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*callTimeout)
 			defer cancel()
 			errs := make(chan error, c.streams)
 			var opening sync.WaitGroup
 			for range c.streams {
-				opening.Go(func() { errs <- hold(ctx, s) })
+				opening.Go(func() { errs <- openWatchStream(ctx, s) })
 			}
 			opening.Wait()
 			close(errs)

@@ -13,32 +13,32 @@ import (
 // malformedGenerator generates encoded requests that no client should send: fields with nonsensical values,
 // fields that are missing, repeated, unknown or of the wrong type, and bytes that are not a message at all.
 // It writes the protobuf wire format directly, because no library would produce these.
-type oddities struct{ rng *rand.Rand }
+type malformedGenerator struct{ rng *rand.Rand }
 
-func (o oddities) chance(percent int) bool { return o.rng.IntN(100) < percent }
+func (o malformedGenerator) chance(percent int) bool { return o.rng.IntN(100) < percent }
 
 // maxNesting limits the nesting depth of messages.
-const mostNested = 4
+const maxNesting = 4
 
 var (
-	oddStrings = []string{
+	edgeCaseStrings = []string{
 		"", "u1", "u1", "u2", "r1", "r1", "r2", "\xff\xfe", "caf\xe9", "ü", "a\x00b", " ", strings.Repeat("x", 100),
 		"http://127.0.0.1:0", "http://127.0.0.1:0/path", "no URL", "unix://there", "3.6", "3.6.0", "99.1", "-1",
 	}
-	oddBytes = []string{
+	edgeCaseBytes = []string{
 		"", "a", "a", "a/1", "b", "k/1", "\x00", "\x00", "\xff", "\xff\xff", "\xf0\x28", "a\x00", strings.Repeat("k", 1000),
 	}
-	oddInts = []int64{
+	edgeCaseInts = []int64{
 		0, 0, 1, 1, 2, 3, 7, -1, 100, 1_000_000, 9_000_000_000, 9_000_000_001,
 		math.MaxInt64, math.MaxInt64 - 1, math.MinInt64, math.MaxInt32, math.MinInt32, 1 << 40,
 	}
-	oddEnums = []int64{0, 0, 1, 1, 2, 2, 3, 4, 5, 7, -1, math.MaxInt32, math.MinInt32, 1 << 33}
+	edgeCaseEnums = []int64{0, 0, 1, 1, 2, 2, 3, 4, 5, 7, -1, math.MaxInt32, math.MinInt32, 1 << 33}
 )
 
-func pickOf[T any](r *rand.Rand, of []T) T { return of[r.IntN(len(of))] }
+func pickRandom[T any](r *rand.Rand, of []T) T { return of[r.IntN(len(of))] }
 
 // body returns an encoded request of the message type d.
-func (o oddities) body(d protoreflect.MessageDescriptor) []byte {
+func (o malformedGenerator) body(d protoreflect.MessageDescriptor) []byte {
 	switch o.rng.IntN(20) {
 	case 0:
 		return o.garbage(o.rng.IntN(40))
@@ -55,7 +55,7 @@ func (o oddities) body(d protoreflect.MessageDescriptor) []byte {
 	return o.message(d, 0)
 }
 
-func (o oddities) garbage(n int) []byte {
+func (o malformedGenerator) garbage(n int) []byte {
 	b := make([]byte, n)
 	for i := range b {
 		b[i] = byte(o.rng.UintN(256))
@@ -63,14 +63,14 @@ func (o oddities) garbage(n int) []byte {
 	return b
 }
 
-func (o oddities) message(d protoreflect.MessageDescriptor, depth int) []byte {
+func (o malformedGenerator) message(d protoreflect.MessageDescriptor, depth int) []byte {
 	var b []byte
 	fields := d.Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)
 		n := 0
 		switch {
-		case depth >= mostNested && f.Message() != nil:
+		case depth >= maxNesting && f.Message() != nil:
 		case f.IsList():
 			n = o.rng.IntN(4)
 		case f.ContainingOneof() != nil: // Usually set only one field of a oneof.
@@ -93,7 +93,7 @@ func (o oddities) message(d protoreflect.MessageDescriptor, depth int) []byte {
 }
 
 // field appends one field, occasionally with the wrong wire type.
-func (o oddities) field(b []byte, f protoreflect.FieldDescriptor, depth int) []byte {
+func (o malformedGenerator) field(b []byte, f protoreflect.FieldDescriptor, depth int) []byte {
 	n := f.Number()
 	if o.chance(1) {
 		return protowire.AppendFixed32(protowire.AppendTag(b, n, protowire.Fixed32Type), 7)
@@ -102,19 +102,19 @@ func (o oddities) field(b []byte, f protoreflect.FieldDescriptor, depth int) []b
 	case protoreflect.MessageKind:
 		return appendBytes(b, n, o.message(f.Message(), depth+1))
 	case protoreflect.StringKind:
-		return appendBytes(b, n, []byte(pickOf(o.rng, oddStrings)))
+		return appendBytes(b, n, []byte(pickRandom(o.rng, edgeCaseStrings)))
 	case protoreflect.BytesKind:
-		return appendBytes(b, n, []byte(pickOf(o.rng, oddBytes)))
+		return appendBytes(b, n, []byte(pickRandom(o.rng, edgeCaseBytes)))
 	case protoreflect.BoolKind:
 		return protowire.AppendVarint(protowire.AppendTag(b, n, protowire.VarintType), uint64(o.rng.IntN(3)))
 	case protoreflect.EnumKind:
-		v := uint64(pickOf(o.rng, oddEnums))
+		v := uint64(pickRandom(o.rng, edgeCaseEnums))
 		if f.IsList() && o.chance(50) { // Watch filters may be packed.
 			return appendBytes(b, n, protowire.AppendVarint(nil, v))
 		}
 		return protowire.AppendVarint(protowire.AppendTag(b, n, protowire.VarintType), v)
 	}
-	return protowire.AppendVarint(protowire.AppendTag(b, n, protowire.VarintType), uint64(pickOf(o.rng, oddInts)))
+	return protowire.AppendVarint(protowire.AppendTag(b, n, protowire.VarintType), uint64(pickRandom(o.rng, edgeCaseInts)))
 }
 
 func appendBytes(b []byte, n protowire.Number, v []byte) []byte {
@@ -122,7 +122,7 @@ func appendBytes(b []byte, n protowire.Number, v []byte) []byte {
 }
 
 // unknown appends a field with a number that no request defines.
-func (o oddities) unknown(b []byte) []byte {
+func (o malformedGenerator) unknown(b []byte) []byte {
 	const n = 1000
 	switch o.rng.IntN(5) {
 	case 0:

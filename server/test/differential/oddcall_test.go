@@ -15,31 +15,31 @@ import (
 )
 
 // rawMessage is an already encoded message.
-type frame []byte
+type rawMessage []byte
 
 // rawCodec is a gRPC codec that sends a rawMessage unchanged.
-type frames struct{}
+type rawCodec struct{}
 
-func (frames) Name() string { return "proto" }
+func (rawCodec) Name() string { return "proto" }
 
-func (frames) Marshal(v any) ([]byte, error) {
-	if f, ok := v.(frame); ok {
+func (rawCodec) Marshal(v any) ([]byte, error) {
+	if f, ok := v.(rawMessage); ok {
 		return f, nil
 	}
 	return proto.Marshal(v.(proto.Message))
 }
 
-func (frames) Unmarshal(data []byte, v any) error { return proto.Unmarshal(data, v.(proto.Message)) }
+func (rawCodec) Unmarshal(data []byte, v any) error { return proto.Unmarshal(data, v.(proto.Message)) }
 
 // rawCall is a step that sends arbitrary bytes to a method.
-type oddCall struct {
+type rawCall struct {
 	as     string
 	method string
 	body   []byte
 	md     []string // additional metadata, as key-value pairs
 }
 
-func (c oddCall) String() string {
+func (c rawCall) String() string {
 	text := "no message"
 	if r := c.request(); r != nil {
 		text = prototext.MarshalOptions{}.Format(r)
@@ -48,7 +48,7 @@ func (c oddCall) String() string {
 }
 
 // request decodes the body, or returns nil if it is not a valid message.
-func (c oddCall) request() proto.Message {
+func (c rawCall) request() proto.Message {
 	m, ok := methods[c.method]
 	if !ok {
 		return nil
@@ -60,7 +60,7 @@ func (c oddCall) request() proto.Message {
 	return r
 }
 
-func (c oddCall) play(ctx context.Context, s *side) answer {
+func (c rawCall) play(ctx context.Context, s *server) result {
 	ctx, cancel := context.WithTimeout(s.withToken(ctx, c.as), callTimeout)
 	defer cancel()
 	ctx = metadata.AppendToOutgoingContext(ctx, c.md...)
@@ -71,11 +71,11 @@ func (c oddCall) play(ctx context.Context, s *side) answer {
 	if c.method == pb.Watch_Watch_FullMethodName {
 		return c.watch(ctx, s)
 	}
-	a := m.call(ctx, s.conn, c.method, frame(c.body), grpc.ForceCodec(frames{}))
+	a := m.call(ctx, s.conn, c.method, rawMessage(c.body), grpc.ForceCodec(rawCodec{}))
 	request := c.request()
 	for _, r := range a.messages {
-		clean(request, r)
-		cleanOdd(r)
+		normalize(request, r)
+		dropServerLeases(r)
 	}
 	if c.method == pb.Maintenance_Snapshot_FullMethodName && len(a.messages) > 1 {
 		a.messages = a.messages[:1] // The number of messages depends on the snapshot size.
@@ -85,24 +85,24 @@ func (c oddCall) play(ctx context.Context, s *side) answer {
 
 // dropServerLeases removes leases with server-chosen IDs from a response. Those that a Resign creates expire
 // on their own.
-func cleanOdd(answer proto.Message) {
-	if r, ok := answer.(*pb.LeaseLeasesResponse); ok {
-		r.Leases = slices.DeleteFunc(r.Leases, func(l *pb.LeaseStatus) bool { return !slices.Contains(oddInts, l.ID) })
+func dropServerLeases(resp proto.Message) {
+	if r, ok := resp.(*pb.LeaseLeasesResponse); ok {
+		r.Leases = slices.DeleteFunc(r.Leases, func(l *pb.LeaseStatus) bool { return !slices.Contains(edgeCaseInts, l.ID) })
 	}
 }
 
 // watch sends the body on a new stream, and returns the responses that create or cancel watchers. It omits
 // events and progress notifications, whose timing varies. The body is followed by a sentinel request that is
 // always rejected in the same way; that rejection shows that the body has been processed.
-func (c oddCall) watch(ctx context.Context, s *side) (a answer) {
+func (c rawCall) watch(ctx context.Context, s *server) (a result) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := s.conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, c.method, grpc.ForceCodec(frames{}))
+	stream, err := s.conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, c.method, grpc.ForceCodec(rawCodec{}))
 	if err != nil {
-		return answer{err: err}
+		return result{err: err}
 	}
 	last := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{StartRevision: -1}}}
-	for _, m := range []any{frame(c.body), last} {
+	for _, m := range []any{rawMessage(c.body), last} {
 		if stream.SendMsg(m) != nil {
 			break // RecvMsg returns the reason.
 		}
@@ -114,7 +114,7 @@ func (c oddCall) watch(ctx context.Context, s *side) (a answer) {
 	for refusals > 0 {
 		r := &pb.WatchResponse{}
 		if err := stream.RecvMsg(r); err != nil {
-			return answer{a.messages, err}
+			return result{a.messages, err}
 		}
 		// A watcher on a compacted revision is canceled asynchronously.
 		if !r.Created && (!r.Canceled || r.CompactRevision != 0) {
@@ -123,7 +123,7 @@ func (c oddCall) watch(ctx context.Context, s *side) (a answer) {
 		if r.CancelReason == rpctypes.ErrCompacted.Error() {
 			refusals--
 		}
-		cleanHeader(r.Header)
+		normalizeHeader(r.Header)
 		a.messages = append(a.messages, r)
 	}
 	return a

@@ -24,7 +24,7 @@ import (
 )
 
 // grpcFrame prepends gRPC's length prefix to a message.
-func framed(flag byte, size int, body []byte) []byte {
+func grpcFrame(flag byte, size int, body []byte) []byte {
 	b := binary.BigEndian.AppendUint32([]byte{flag}, uint32(size))
 	return append(b, body...)
 }
@@ -37,7 +37,7 @@ type http2Request struct {
 }
 
 // comparedHeaders lists the response headers that are compared.
-var told = []string{"Content-Type", "Grpc-Encoding", "Grpc-Status", "Grpc-Message", "Allow", "Location"}
+var comparedHeaders = []string{"Content-Type", "Grpc-Encoding", "Grpc-Status", "Grpc-Message", "Allow", "Location"}
 
 // send sends the request and returns a summary of the response.
 func (r http2Request) send(t *testing.T, addr string) string {
@@ -64,7 +64,7 @@ func (r http2Request) send(t *testing.T, addr string) string {
 	body, err := io.ReadAll(resp.Body)
 	text := fmt.Sprintf("%d, body of %v bytes, error %v", resp.StatusCode, len(body) > 0, err)
 	for _, h := range []http.Header{resp.Header, resp.Trailer} {
-		for _, k := range told {
+		for _, k := range comparedHeaders {
 			if v := h.Get(k); v != "" {
 				text += fmt.Sprintf(", %s: %s", k, v)
 			}
@@ -75,13 +75,13 @@ func (r http2Request) send(t *testing.T, addr string) string {
 
 // HTTP/2 requests that no gRPC library would send, or only one with compression, get the same responses as in
 // etcd.
-func TestSameHTTP2AsEtcd(t *testing.T) {
+func TestRawHTTP2MatchesEtcd(t *testing.T) {
 	t.Parallel()
 	message, err := proto.Marshal(&pb.RangeRequest{Key: []byte("a")})
 	if err != nil {
 		t.Fatal(err)
 	}
-	good := framed(0, len(message), message)
+	good := grpcFrame(0, len(message), message)
 	const path = pb.KV_Range_FullMethodName
 	with := func(pairs ...string) map[string]string {
 		h := map[string]string{"Content-Type": "application/grpc", "Te": "trailers"}
@@ -90,7 +90,7 @@ func TestSameHTTP2AsEtcd(t *testing.T) {
 		}
 		return h
 	}
-	sides := startSides(t, limits{tcp: true})
+	servers := startServers(t, serverOptions{tcp: true})
 	for _, r := range []http2Request{
 		{"POST", path, with(), good},
 		{"POST", path, with("Content-Type", "application/grpc+proto"), good},
@@ -108,17 +108,17 @@ func TestSameHTTP2AsEtcd(t *testing.T) {
 		{"POST", path, with("Grpc-Timeout", "-1S"), good},
 		{"POST", path, with("Grpc-Timeout", "0n"), good},
 		{"POST", path, with("Grpc-Encoding", "snappy"), good},
-		{"POST", path, with("Grpc-Encoding", "snappy"), framed(1, len(message), message)},
-		{"POST", path, with("Grpc-Encoding", "identity"), framed(1, len(message), message)},
-		{"POST", path, with("Grpc-Encoding", "gzip"), framed(1, len(message), message)},
+		{"POST", path, with("Grpc-Encoding", "snappy"), grpcFrame(1, len(message), message)},
+		{"POST", path, with("Grpc-Encoding", "identity"), grpcFrame(1, len(message), message)},
+		{"POST", path, with("Grpc-Encoding", "gzip"), grpcFrame(1, len(message), message)},
 		{"POST", path, with("Grpc-Encoding", "gzip"), good},
 		{"POST", path, with("Grpc-Accept-Encoding", "gzip"), good},
 		{"POST", path, with("Grpc-Accept-Encoding", "snappy"), good},
-		{"POST", path, with(), framed(1, len(message), message)},
-		{"POST", path, with(), framed(7, len(message), message)},
-		{"POST", path, with(), framed(0, len(message)+1, message)},
-		{"POST", path, with(), framed(0, 0, nil)},
-		{"POST", path, with(), framed(0, 1<<31, message)},
+		{"POST", path, with(), grpcFrame(1, len(message), message)},
+		{"POST", path, with(), grpcFrame(7, len(message), message)},
+		{"POST", path, with(), grpcFrame(0, len(message)+1, message)},
+		{"POST", path, with(), grpcFrame(0, 0, nil)},
+		{"POST", path, with(), grpcFrame(0, 1<<31, message)},
 		{"POST", path, with(), append(slices.Clone(good), good...)},
 		{"POST", path, with(), good[:3]},
 		{"POST", path, with(), nil},
@@ -132,9 +132,9 @@ func TestSameHTTP2AsEtcd(t *testing.T) {
 		{"GET", "/version", nil, nil},
 		{"GET", "/health", nil, nil},
 	} {
-		want := r.send(t, sides[0].addr)
+		want := r.send(t, servers[0].addr)
 		t.Logf("%s %s %.100v: %.200s", r.method, r.path, r.header, want)
-		for _, s := range sides[1:] {
+		for _, s := range servers[1:] {
 			if got := r.send(t, s.addr); got != want {
 				t.Errorf("%s %s %.200v %.40q:\n%s: %s\netcd: %s", r.method, r.path, r.header, r.body, s.name, got, want)
 			}
@@ -143,18 +143,18 @@ func TestSameHTTP2AsEtcd(t *testing.T) {
 }
 
 // volatileParts matches the parts that vary between responses.
-var passing = regexp.MustCompile(`Date: [^\r]*|"raft_term":"\d+"`)
+var volatileParts = regexp.MustCompile(`Date: [^\r]*|"raft_term":"\d+"`)
 
 // compareRawResponses sends text to every server and expects etcd's response from each. Only a timeout can
 // show that a server keeps a connection open, so the first attempt waits for just idleTimeout. A slow server
 // looks the same as a silent one, so a difference is retried with longer timeouts.
-func compareRawResponses(t *testing.T, sides []*side, text string, idleTimeout time.Duration) {
+func compareRawResponses(t *testing.T, servers []*server, text string, idleTimeout time.Duration) {
 	t.Helper()
-	responses := make([]string, len(sides))
+	responses := make([]string, len(servers))
 	for _, timeout := range []time.Duration{idleTimeout, 3 * time.Second, callTimeout} {
 		var wg sync.WaitGroup
-		for i, s := range sides {
-			wg.Go(func() { responses[i] = talk(t, s.addr, text, timeout) })
+		for i, s := range servers {
+			wg.Go(func() { responses[i] = sendRaw(t, s.addr, text, timeout) })
 		}
 		wg.Wait()
 		if !slices.ContainsFunc(responses, func(r string) bool { return r != responses[0] }) {
@@ -162,7 +162,7 @@ func compareRawResponses(t *testing.T, sides []*side, text string, idleTimeout t
 		}
 	}
 	t.Logf("%.40q: %.200s", text, responses[0])
-	for i, s := range sides {
+	for i, s := range servers {
 		if responses[i] != responses[0] {
 			t.Errorf("%.100q:\n%s: %s\netcd: %s", text, s.name, responses[i], responses[0])
 		}
@@ -171,7 +171,7 @@ func compareRawResponses(t *testing.T, sides []*side, text string, idleTimeout t
 
 // sendRaw sends bytes and returns everything received until the server closes the connection or is silent for
 // idleTimeout.
-func talk(t *testing.T, addr, text string, patience time.Duration) string {
+func sendRaw(t *testing.T, addr, text string, idleTimeout time.Duration) string {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -184,7 +184,7 @@ func talk(t *testing.T, addr, text string, patience time.Duration) string {
 	}
 	var got []byte
 	for b := make([]byte, 64<<10); ; {
-		if err := conn.SetReadDeadline(time.Now().Add(patience)); err != nil {
+		if err := conn.SetReadDeadline(time.Now().Add(idleTimeout)); err != nil {
 			t.Error(err)
 			return ""
 		}
@@ -193,27 +193,27 @@ func talk(t *testing.T, addr, text string, patience time.Duration) string {
 		switch {
 		case err == nil:
 		case errors.Is(err, os.ErrDeadlineExceeded):
-			return said(got) + ", open"
+			return normalizeRaw(got) + ", open"
 		default: // closed, or reset if the server left data unread
-			return said(got) + ", closed"
+			return normalizeRaw(got) + ", closed"
 		}
 	}
 }
 
 // normalizeRaw returns a response without its volatile parts. For HTTP/2, it returns only the protocol name,
 // because each server chooses its own settings.
-func said(got []byte) string {
+func normalizeRaw(got []byte) string {
 	if len(got) > 3 && got[0] == 0 && http2.FrameType(got[3]) == http2.FrameSettings {
 		return "HTTP/2"
 	}
-	return fmt.Sprintf("%q", passing.ReplaceAll(got, nil))
+	return fmt.Sprintf("%q", volatileParts.ReplaceAll(got, nil))
 }
 
 // The client port handles traffic other than gRPC as etcd does: all kinds of HTTP/1, TLS on a plaintext port,
 // and garbage.
-func TestSameAnswersToOddBytes(t *testing.T) {
+func TestNonGRPCTrafficMatchesEtcd(t *testing.T) {
 	t.Parallel()
-	sides := startSides(t, limits{tcp: true})
+	servers := startServers(t, serverOptions{tcp: true})
 	post := func(path, kind, body string) string {
 		return fmt.Sprintf("POST %s HTTP/1.1\r\nHost: x\r\nContent-Type: %s\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s", path, kind, len(body), body)
 	}
@@ -246,16 +246,16 @@ func TestSameAnswersToOddBytes(t *testing.T) {
 		"\x16\x03\x01\x00\xa5\x01\x00\x00\xa1\x03\x03" + strings.Repeat("\x00", 100), // TLS ClientHello
 		"\x00\x00\x00\x00", "\xff\xff\xff\xff\xff\xff\xff\xff", "\r\n\r\n", strings.Repeat("A", 100_000),
 	} {
-		compareRawResponses(t, sides, text, 100*time.Millisecond)
+		compareRawResponses(t, servers, text, 100*time.Millisecond)
 	}
 }
 
 // The gRPC gateway and the other HTTP endpoints are also served on a Unix socket.
-func TestSameHTTPOnSockets(t *testing.T) {
+func TestHTTPOnUnixSocketMatchesEtcd(t *testing.T) {
 	t.Parallel()
-	var answers []string
-	sides := startSides(t, limits{})
-	for _, s := range sides {
+	var results []string
+	servers := startServers(t, serverOptions{})
+	for _, s := range servers {
 		tr := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, "unix", s.addr)
 		}}
@@ -270,17 +270,17 @@ func TestSameHTTPOnSockets(t *testing.T) {
 			resp.Body.Close()
 			text += fmt.Sprintln(resp.Status, regexp.MustCompile(`"\d{3,}"`).ReplaceAllString(string(body), "N"), err)
 		}
-		answers = append(answers, text)
+		results = append(results, text)
 	}
-	for i, s := range sides {
-		if answers[i] != answers[0] {
-			t.Errorf("%s: %s\netcd: %s", s.name, answers[i], answers[0])
+	for i, s := range servers {
+		if results[i] != results[0] {
+			t.Errorf("%s: %s\netcd: %s", s.name, results[i], results[0])
 		}
 	}
 }
 
 // In this process, etcd registers the gzip decompressor. The server binary must link it too.
-func TestProgramTakesCompressedRequests(t *testing.T) {
+func TestServerLinksGzipDecompressor(t *testing.T) {
 	out, err := exec.Command("go", "list", "-deps", "metastore.io/metastore/server/cmd/metastore").Output()
 	if err != nil {
 		t.Fatal(err)

@@ -20,19 +20,19 @@ type generator struct {
 	rev, compacted int64
 	// allowIgnoreFlags lets the puts of a transaction set IgnoreValue and IgnoreLease. Such a transaction has
 	// no open-ended deletes, because etcd misses that they cover the same key, and panics.
-	keep bool
+	allowIgnoreFlags bool
 	// recreates is set if a transaction may have deleted and recreated a key since the last full comparison.
 	// See workload.recreates.
 	recreates bool
 	// authEnabled is set while authentication is enabled. No reversed ranges are generated then, because
 	// etcd's response to them depends on the shape of its permission tree.
-	checked bool
+	authEnabled bool
 	// permissionEnds has the only range end that permissions with a given start key may use. If a role has
 	// several permissions with the same start key, etcd changes the type of only the first one.
-	ends map[string][]byte
+	permissionEnds map[string][]byte
 }
 
-var oddKeys = []string{
+var edgeCaseKeys = []string{
 	"a", "a/", "a/1", "a/2", "a/\xff", "b", "b\x00", "\x00", "\xff", "\xff\xff", "\xf0\x28", "zz",
 }
 
@@ -46,7 +46,7 @@ func (g *generator) key() []byte {
 	if g.chance(30) {
 		return fmt.Appendf(nil, "k/%02d", g.rng.IntN(60))
 	}
-	return []byte(g.pick(oddKeys...))
+	return []byte(g.pick(edgeCaseKeys...))
 }
 
 func (g *generator) end(from []byte) []byte {
@@ -59,7 +59,7 @@ func (g *generator) end(from []byte) []byte {
 		return prefixEnd(from)
 	}
 	end := g.key()
-	if g.checked && bytes.Compare(from, end) >= 0 {
+	if g.authEnabled && bytes.Compare(from, end) >= 0 {
 		return append(bytes.Clone(from), 0)
 	}
 	return end // may sort before from
@@ -77,9 +77,9 @@ func prefixEnd(from []byte) []byte {
 
 // bounds returns a range that is not reversed.
 func (g *generator) bounds() (key, end []byte) {
-	before := g.checked
-	g.checked = true
-	defer func() { g.checked = before }()
+	before := g.authEnabled
+	g.authEnabled = true
+	defer func() { g.authEnabled = before }()
 	key = g.key()
 	return key, g.end(key)
 }
@@ -197,7 +197,7 @@ func (g *generator) someRevision() int64 {
 }
 
 func (g *generator) txn(depth int, readOnly bool) *pb.TxnRequest {
-	g.keep = g.chance(50)
+	g.allowIgnoreFlags = g.chance(50)
 	return g.subTxn(depth, readOnly)
 }
 
@@ -228,11 +228,11 @@ func (g *generator) op(depth int, readOnly bool) *pb.RequestOp {
 		return &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: r}}
 	case kind < 8:
 		p := g.put()
-		p.IgnoreValue, p.IgnoreLease = p.IgnoreValue && g.keep, p.IgnoreLease && g.keep
+		p.IgnoreValue, p.IgnoreLease = p.IgnoreValue && g.allowIgnoreFlags, p.IgnoreLease && g.allowIgnoreFlags
 		return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: p}}
 	}
 	d := g.delete()
-	if g.keep && bytes.Equal(d.RangeEnd, []byte{0}) {
+	if g.allowIgnoreFlags && bytes.Equal(d.RangeEnd, []byte{0}) {
 		d.RangeEnd = nil
 	}
 	g.recreates = g.recreates || bytes.Equal(d.RangeEnd, []byte{0})
@@ -285,7 +285,7 @@ func (g *generator) role() string { return g.pick("root", "r1", "r2", "r3", "") 
 
 // authRequest returns a request that changes or queries users and roles. It does not change root, which the
 // workload needs.
-func (g *generator) manage() (method string, r proto.Message) {
+func (g *generator) authRequest() (method string, r proto.Message) {
 	user, role := g.user(), g.role()
 	if role == "root" && g.chance(80) {
 		role = "r1"
@@ -323,7 +323,7 @@ func (g *generator) manage() (method string, r proto.Message) {
 		key, end := g.bounds()
 		return pb.Auth_RoleRevokePermission_FullMethodName, &pb.AuthRoleRevokePermissionRequest{Role: role, Key: key, RangeEnd: end}
 	}
-	return g.askUsers()
+	return g.authQuery()
 }
 
 func (g *generator) grantPermission(role string) *pb.AuthRoleGrantPermissionRequest {
@@ -331,21 +331,21 @@ func (g *generator) grantPermission(role string) *pb.AuthRoleGrantPermissionRequ
 	if g.chance(95) {
 		r.Perm = &authpb.Permission{PermType: authpb.Permission_Type(g.rng.IntN(4))}
 		r.Perm.Key, r.Perm.RangeEnd = g.bounds()
-		if g.ends == nil {
-			g.ends = map[string][]byte{}
-			for _, first := range firstPermissions {
-				g.ends[string(first.Key)] = first.RangeEnd
+		if g.permissionEnds == nil {
+			g.permissionEnds = map[string][]byte{}
+			for _, first := range initialPermissions {
+				g.permissionEnds[string(first.Key)] = first.RangeEnd
 			}
 		}
-		if end, ok := g.ends[string(r.Perm.Key)]; ok {
+		if end, ok := g.permissionEnds[string(r.Perm.Key)]; ok {
 			r.Perm.RangeEnd = end
 		}
-		g.ends[string(r.Perm.Key)] = r.Perm.RangeEnd
+		g.permissionEnds[string(r.Perm.Key)] = r.Perm.RangeEnd
 	}
 	return r
 }
 
-func (g *generator) askUsers() (method string, r proto.Message) {
+func (g *generator) authQuery() (method string, r proto.Message) {
 	switch g.rng.IntN(5) {
 	case 0:
 		return pb.Auth_AuthStatus_FullMethodName, &pb.AuthStatusRequest{}

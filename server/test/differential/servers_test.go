@@ -23,7 +23,7 @@ import (
 )
 
 // serverOptions has the server settings that tests vary.
-type limits struct {
+type serverOptions struct {
 	maxStreams uint32
 	tcp        bool // serve clients over TCP instead of a Unix socket
 	// tls enables TLS for clients, and implies tcp.
@@ -31,7 +31,7 @@ type limits struct {
 }
 
 // server is one of the servers under comparison.
-type side struct {
+type server struct {
 	name string
 	addr string // the client address: host:port, or a socket path
 	conn *grpc.ClientConn
@@ -51,17 +51,17 @@ const (
 )
 
 // startServers starts etcd and one member per engine. etcd is first in the result.
-func startSides(t testing.TB, l limits) []*side {
+func startServers(t testing.TB, l serverOptions) []*server {
 	t.Helper()
-	sides := []*side{startEtcd(t, l)}
+	servers := []*server{startEtcd(t, l)}
 	for _, engine := range engines() {
-		sides = append(sides, startMember(t, engine, l))
+		servers = append(servers, startMember(t, engine, l))
 	}
-	for _, s := range sides {
+	for _, s := range servers {
 		s.tokens = map[string]string{}
 		s.conn = dial(t, s.addr)
 	}
-	return sides
+	return servers
 }
 
 // engines returns the storage engines in this build.
@@ -83,7 +83,7 @@ func dataDir(t testing.TB) string {
 }
 
 // clientURL returns the listen URL for a server whose files are in dir.
-func (l limits) clientURL(t testing.TB, dir string) url.URL {
+func (l serverOptions) clientURL(t testing.TB, dir string) url.URL {
 	t.Helper()
 	scheme := "http"
 	switch {
@@ -98,7 +98,7 @@ func (l limits) clientURL(t testing.TB, dir string) url.URL {
 // peerURL is the peer URL of a single-member cluster.
 var peerURL = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 
-func startEtcd(t testing.TB, l limits) *side {
+func startEtcd(t testing.TB, l serverOptions) *server {
 	t.Helper()
 	cfg := embed.NewConfig()
 	dir := dataDir(t)
@@ -127,10 +127,10 @@ func startEtcd(t testing.TB, l limits) *side {
 			t.Fatal("etcd has no cluster version after a minute")
 		}
 	}
-	return &side{name: "etcd", addr: u.Host + u.Path}
+	return &server{name: "etcd", addr: u.Host + u.Path}
 }
 
-func startMember(t testing.TB, engine string, l limits) *side {
+func startMember(t testing.TB, engine string, l serverOptions) *server {
 	t.Helper()
 	c, dir := config.Default(), dataDir(t)
 	c.StorageEngine, c.DataDir = engine, filepath.Join(dir, "data")
@@ -158,7 +158,7 @@ func startMember(t testing.TB, engine string, l limits) *side {
 	case <-time.After(30 * time.Second):
 		t.Fatalf("%s is not ready", engine)
 	}
-	return &side{name: engine, addr: u.Host + u.Path}
+	return &server{name: engine, addr: u.Host + u.Path}
 }
 
 // dial opens a plain gRPC connection, without the retries of etcd's client.

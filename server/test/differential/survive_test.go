@@ -11,7 +11,7 @@ import (
 )
 
 // Requests that would crash etcd are rejected, and the member keeps serving.
-func TestWhatEtcdDoesNotSurvive(t *testing.T) {
+func TestRequestsThatCrashEtcdAreRejected(t *testing.T) {
 	key, all := []byte("a"), []byte{0}
 	keepAfterDelete := &pb.TxnRequest{Success: []*pb.RequestOp{
 		{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: all, RangeEnd: all}}},
@@ -19,7 +19,7 @@ func TestWhatEtcdDoesNotSurvive(t *testing.T) {
 	}}
 	longName := strings.Repeat("n", 32<<10+1)
 	for _, engine := range engines() {
-		s := startMember(t, engine, limits{})
+		s := startMember(t, engine, serverOptions{})
 		s.conn = dial(t, s.addr)
 		play := func(method string, r proto.Message) error { return call{"", method, r}.play(t.Context(), s).err }
 		if err := play(pb.KV_Put_FullMethodName, &pb.PutRequest{Key: key}); err != nil {
@@ -54,9 +54,9 @@ func TestWhatEtcdDoesNotSurvive(t *testing.T) {
 }
 
 // Unknown method names and invalid health checks get the same errors as in etcd.
-func TestSameAnswersToOddMethods(t *testing.T) {
+func TestUnknownMethodsMatchEtcd(t *testing.T) {
 	t.Parallel()
-	sides := startSides(t, limits{})
+	servers := startServers(t, serverOptions{})
 	var steps []step
 	for _, method := range []string{
 		"/etcdserverpb.KV/Nothing", "/etcdserverpb.KV/", "/etcdserverpb.KV", "/etcdserverpb.kv/range", "/etcdserverpb.KV/Range/",
@@ -64,10 +64,10 @@ func TestSameAnswersToOddMethods(t *testing.T) {
 		"/etcdserverpb.Leases/Grant", "/leasepb.Lease/Grant", "/grpc.health.v1.Health/Nothing",
 		"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", "/grpc.channelz.v1.Channelz/GetServers",
 	} {
-		steps = append(steps, oddCall{method: method})
+		steps = append(steps, rawCall{method: method})
 	}
 	for _, body := range []string{"", "\x0a\x00", "\x0a\x0fetcdserverpb.KV", "\x0a\x07nothing", "\x0a\x01\xff", "\xff", "\x0a"} {
-		steps = append(steps, oddCall{method: "/grpc.health.v1.Health/Check", body: []byte(body)})
+		steps = append(steps, rawCall{method: "/grpc.health.v1.Health/Check", body: []byte(body)})
 	}
-	playAll(t, sides, steps...)
+	runAndCompare(t, servers, steps...)
 }

@@ -21,7 +21,7 @@ import (
 )
 
 // testCA is a certificate authority for tests.
-type authority struct {
+type testCA struct {
 	t    *testing.T
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
@@ -29,7 +29,7 @@ type authority struct {
 
 // issue issues a certificate for 127.0.0.1, after applying change to its template. The certificate is
 // self-signed if the CA has none yet.
-func (a *authority) issue(change func(*x509.Certificate)) tls.Certificate {
+func (a *testCA) issue(change func(*x509.Certificate)) tls.Certificate {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -58,9 +58,9 @@ func (a *authority) issue(change func(*x509.Certificate)) tls.Certificate {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}
 }
 
-func newAuthority(t *testing.T) *authority {
+func newTestCA(t *testing.T) *testCA {
 	t.Helper()
-	a := &authority{t: t}
+	a := &testCA{t: t}
 	own := a.issue(func(c *x509.Certificate) {
 		c.IsCA, c.BasicConstraintsValid, c.Subject.CommonName, c.ExtKeyUsage = true, true, "authority", nil
 	})
@@ -69,7 +69,7 @@ func newAuthority(t *testing.T) *authority {
 }
 
 // writeKeyPair writes a certificate and its key to files, and returns their paths.
-func write(t *testing.T, c tls.Certificate) (cert, key string) {
+func writeKeyPair(t *testing.T, c tls.Certificate) (cert, key string) {
 	t.Helper()
 	dir := t.TempDir()
 	cert, key = filepath.Join(dir, "crt"), filepath.Join(dir, "key")
@@ -87,7 +87,7 @@ func write(t *testing.T, c tls.Certificate) (cert, key string) {
 
 // probeTLS performs a TLS handshake and, if sendRequest is set, requests /version. It does not report the
 // negotiated protocol, because a member confirms HTTP/1 to a client that offers only that, and etcd does not.
-func knock(t *testing.T, addr string, c *tls.Config, ask bool) string {
+func probeTLS(t *testing.T, addr string, c *tls.Config, sendRequest bool) string {
 	t.Helper()
 	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: callTimeout}, "tcp", addr, c)
 	if err != nil {
@@ -97,7 +97,7 @@ func knock(t *testing.T, addr string, c *tls.Config, ask bool) string {
 	if err := conn.SetDeadline(time.Now().Add(callTimeout)); err != nil {
 		t.Fatal(err)
 	}
-	if ask {
+	if sendRequest {
 		if _, err := fmt.Fprint(conn, "GET /version HTTP/1.0\r\n\r\n"); err != nil {
 			return "write: " + err.Error()
 		}
@@ -109,20 +109,20 @@ func knock(t *testing.T, addr string, c *tls.Config, ask bool) string {
 
 // A port that requires client certificates treats invalid certificates and plaintext connections as etcd
 // does.
-func TestSameTLSAsEtcd(t *testing.T) {
+func TestTLSMatchesEtcd(t *testing.T) {
 	t.Parallel()
-	a, stranger := newAuthority(t), newAuthority(t)
+	a, stranger := newTestCA(t), newTestCA(t)
 	same := func(*x509.Certificate) {}
-	cert, key := write(t, a.issue(same))
-	ca, _ := write(t, tls.Certificate{Certificate: [][]byte{a.cert.Raw}, PrivateKey: a.key})
-	sides := startTLS(t, limits{tls: transport.TLSInfo{CertFile: cert, KeyFile: key, TrustedCAFile: ca, ClientCertAuth: true}})
+	cert, key := writeKeyPair(t, a.issue(same))
+	ca, _ := writeKeyPair(t, tls.Certificate{Certificate: [][]byte{a.cert.Raw}, PrivateKey: a.key})
+	servers := startServersWithoutDial(t, serverOptions{tls: transport.TLSInfo{CertFile: cert, KeyFile: key, TrustedCAFile: ca, ClientCertAuth: true}})
 	pool := x509.NewCertPool()
 	pool.AddCert(a.cert)
 	compare := func(name string, do func(addr string) string) {
 		t.Helper()
-		want := do(sides[0].addr)
+		want := do(servers[0].addr)
 		t.Logf("%s: %s", name, want)
-		for _, s := range sides[1:] {
+		for _, s := range servers[1:] {
 			if got := do(s.addr); got != want {
 				t.Errorf("%s:\n%s: %s\netcd: %s", name, s.name, got, want)
 			}
@@ -141,7 +141,7 @@ func TestSameTLSAsEtcd(t *testing.T) {
 			c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &client, nil }
 			// With TLS 1.3, the server rejects a certificate only after the handshake. A request that is sent
 			// meanwhile may cause a reset, which hides the rejection.
-			compare(fmt.Sprintf("%s, %s", name, tls.VersionName(version)), func(addr string) string { return knock(t, addr, c, false) })
+			compare(fmt.Sprintf("%s, %s", name, tls.VersionName(version)), func(addr string) string { return probeTLS(t, addr, c, false) })
 		}
 	}
 	good := a.issue(same)
@@ -151,22 +151,22 @@ func TestSameTLSAsEtcd(t *testing.T) {
 	} {
 		c.RootCAs = pool
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &good, nil }
-		compare(fmt.Sprintf("good, %v, %v", c.NextProtos, c.CipherSuites), func(addr string) string { return knock(t, addr, c, true) })
+		compare(fmt.Sprintf("good, %v, %v", c.NextProtos, c.CipherSuites), func(addr string) string { return probeTLS(t, addr, c, true) })
 	}
 	for _, text := range []string{
 		"GET /version HTTP/1.1\r\nHost: x\r\n\r\n", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "\x16\x03\x01\x00\x02\x01\x00", "\x16\x03\x01\xff\xff",
 		"\x15\x03\x01\x00\x02\x02\x28", "\x00\x00\x00\x00\x00\x00", strings.Repeat("\xff", 100),
 	} {
-		compareRawResponses(t, sides, text, time.Second)
+		compareRawResponses(t, servers, text, time.Second)
 	}
 }
 
 // startServersWithoutDial is like startServers, but does not connect to the servers.
-func startTLS(t *testing.T, l limits) []*side {
+func startServersWithoutDial(t *testing.T, l serverOptions) []*server {
 	t.Helper()
-	sides := []*side{startEtcd(t, l)}
+	servers := []*server{startEtcd(t, l)}
 	for _, engine := range engines() {
-		sides = append(sides, startMember(t, engine, l))
+		servers = append(servers, startMember(t, engine, l))
 	}
-	return sides
+	return servers
 }

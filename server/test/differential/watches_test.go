@@ -28,9 +28,9 @@ type watchStream struct {
 	// created receives the responses to create requests.
 	created chan *pb.WatchResponse
 
-	mu   sync.Mutex
-	news sync.Cond // signaled after each response
-	logs map[int64]*watchLog
+	mu       sync.Mutex
+	received sync.Cond // signaled after each response
+	logs     map[int64]*watchLog
 	// progress is the latest response to a progress request.
 	progress *pb.WatchResponse
 	err      error
@@ -43,7 +43,7 @@ type watchLog struct {
 }
 
 // open returns a user's stream, opening it if necessary.
-func (w *watches) open(ctx context.Context, s *side, user string) (*watchStream, error) {
+func (w *watches) open(ctx context.Context, s *server, user string) (*watchStream, error) {
 	if ws := w.streams[user]; ws != nil {
 		return ws, nil
 	}
@@ -57,7 +57,7 @@ func (w *watches) open(ctx context.Context, s *side, user string) (*watchStream,
 		stream: stream, cancel: cancel, done: make(chan struct{}),
 		created: make(chan *pb.WatchResponse, 1), logs: map[int64]*watchLog{},
 	}
-	ws.news.L = &ws.mu
+	ws.received.L = &ws.mu
 	if w.streams == nil {
 		w.streams = map[string]*watchStream{}
 	}
@@ -72,10 +72,10 @@ func (ws *watchStream) receive() {
 		r, err := ws.stream.Recv()
 		ws.mu.Lock()
 		if err == nil {
-			err = ws.note(r)
+			err = ws.record(r)
 		}
 		ws.err = err
-		ws.news.Broadcast()
+		ws.received.Broadcast()
 		ws.mu.Unlock()
 		if err != nil {
 			return
@@ -90,7 +90,7 @@ func (ws *watchStream) receive() {
 const progressID = -1
 
 // record adds a response to its watcher's log. The caller must hold mu.
-func (ws *watchStream) note(r *pb.WatchResponse) error {
+func (ws *watchStream) record(r *pb.WatchResponse) error {
 	if r.WatchId == progressID {
 		if !r.Created {
 			ws.progress = r
@@ -122,7 +122,7 @@ func (ws *watchStream) note(r *pb.WatchResponse) error {
 // errStuck reports a response that did not arrive in time.
 var errStuck = errors.New("did not come")
 
-func stuck(err error) bool {
+func isStuck(err error) bool {
 	return errors.Is(err, errStuck) || status.Code(err) == codes.DeadlineExceeded
 }
 
@@ -134,7 +134,7 @@ func (ws *watchStream) await(what string, ready func() bool) error {
 	timer := time.AfterFunc(callTimeout, func() {
 		ws.mu.Lock()
 		late = true
-		ws.news.Broadcast()
+		ws.received.Broadcast()
 		ws.mu.Unlock()
 	})
 	defer timer.Stop()
@@ -145,7 +145,7 @@ func (ws *watchStream) await(what string, ready func() bool) error {
 		case late:
 			return fmt.Errorf("%s %w", what, errStuck)
 		}
-		ws.news.Wait()
+		ws.received.Wait()
 	}
 	return nil
 }
@@ -172,23 +172,23 @@ func (c createWatch) String() string {
 	return fmt.Sprintf("watch as %q: %s", c.as, prototext.MarshalOptions{}.Format(c.request))
 }
 
-func (c createWatch) play(ctx context.Context, s *side) answer {
+func (c createWatch) play(ctx context.Context, s *server) result {
 	ws, err := s.watches.open(context.WithoutCancel(ctx), s, c.as)
 	if err != nil {
-		return answer{err: err}
+		return result{err: err}
 	}
 	r := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: c.request}}
 	if err := ws.stream.Send(r); err != nil {
-		return answer{err: err}
+		return result{err: err}
 	}
 	select {
 	case created := <-ws.created:
-		cleanHeader(created.Header)
-		return answer{messages: []proto.Message{created}}
+		normalizeHeader(created.Header)
+		return result{messages: []proto.Message{created}}
 	case <-ws.done:
-		return answer{err: ws.err}
+		return result{err: ws.err}
 	case <-time.After(callTimeout):
-		return answer{err: errStuck}
+		return result{err: errStuck}
 	}
 }
 
@@ -200,18 +200,18 @@ type cancelWatch struct {
 
 func (c cancelWatch) String() string { return fmt.Sprintf("cancel watcher %d of %q", c.id, c.as) }
 
-func (c cancelWatch) play(_ context.Context, s *side) answer {
+func (c cancelWatch) play(_ context.Context, s *server) result {
 	ws := s.watches.streams[c.as]
 	r := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: c.id}}}
 	if err := ws.stream.Send(r); err != nil {
-		return answer{err: err}
+		return result{err: err}
 	}
 	log, err := ws.take(c.id, func(l *watchLog) bool { return l.canceled != nil })
 	if err != nil {
-		return answer{err: err}
+		return result{err: err}
 	}
-	cleanHeader(log.canceled.Header)
-	return answer{messages: []proto.Message{log.canceled}}
+	normalizeHeader(log.canceled.Header)
+	return result{messages: []proto.Message{log.canceled}}
 }
 
 // requestProgress is a step that sends progress requests on a stream until its watchers have reached rev.
@@ -225,7 +225,7 @@ func (p requestProgress) String() string {
 	return fmt.Sprintf("progress of the watchers of %q to revision %d", p.as, p.rev)
 }
 
-func (p requestProgress) play(_ context.Context, s *side) answer {
+func (p requestProgress) play(_ context.Context, s *server) result {
 	ws := s.watches.streams[p.as]
 	stop, asked := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -247,36 +247,36 @@ func (p requestProgress) play(_ context.Context, s *side) answer {
 	close(stop)
 	<-asked
 	if err != nil {
-		return answer{err: err}
+		return result{err: err}
 	}
-	cleanHeader(got.Header)
-	return answer{messages: []proto.Message{got}}
+	normalizeHeader(got.Header)
+	return result{messages: []proto.Message{got}}
 }
 
 // expectEvents is a step that waits until a watcher has received a number of events and, if canceled is set,
 // was canceled.
-type expect struct {
+type expectEvents struct {
 	as       string
 	id       int64
 	events   int
 	canceled bool
 	// ignorePrevKV excludes previous values from the comparison. etcd may send historical events without
 	// them, because it starts to catch a watcher up before it records that they were requested.
-	early bool
+	ignorePrevKV bool
 }
 
-func (e expect) String() string {
+func (e expectEvents) String() string {
 	return fmt.Sprintf("events of watcher %d of %q: %d, cancelled %v", e.id, e.as, e.events, e.canceled)
 }
 
-func (e expect) play(_ context.Context, s *side) answer {
+func (e expectEvents) play(_ context.Context, s *server) result {
 	log, err := s.watches.streams[e.as].take(e.id, func(l *watchLog) bool {
 		return len(l.events) >= e.events && (l.canceled != nil || !e.canceled)
 	})
 	if err != nil {
-		return answer{err: err}
+		return result{err: err}
 	}
-	if e.early {
+	if e.ignorePrevKV {
 		for _, ev := range log.events {
 			ev.PrevKv = nil
 		}
@@ -284,9 +284,9 @@ func (e expect) play(_ context.Context, s *side) answer {
 	got := &pb.WatchResponse{WatchId: e.id, Events: log.events}
 	if c := log.canceled; c != nil {
 		got.Header, got.Canceled, got.CancelReason, got.CompactRevision = c.Header, true, c.CancelReason, c.CompactRevision
-		cleanHeader(got.Header)
+		normalizeHeader(got.Header)
 	}
-	return answer{messages: []proto.Message{got}}
+	return result{messages: []proto.Message{got}}
 }
 
 // witness is the user of a permanent watcher of all keys, which provides the reference history.
@@ -297,19 +297,19 @@ type catchUp struct{ rev int64 }
 
 func (c catchUp) String() string { return fmt.Sprintf("all events up to revision %d", c.rev) }
 
-func (c catchUp) play(_ context.Context, s *side) answer {
+func (c catchUp) play(_ context.Context, s *server) result {
 	log, err := s.watches.streams[witness].take(0, func(l *watchLog) bool {
 		return len(l.events) > 0 && l.events[len(l.events)-1].Kv.ModRevision >= c.rev
 	})
 	if err != nil {
-		return answer{err: err}
+		return result{err: err}
 	}
-	return answer{messages: []proto.Message{&pb.WatchResponse{Events: log.events}}}
+	return result{messages: []proto.Message{&pb.WatchResponse{Events: log.events}}}
 }
 
 // mayRevokeWatchPermission reports whether a step may revoke the permission for an existing watch. MetaStore
 // then cancels the watch, but etcd does not.
-func takesRights(s step) bool {
+func mayRevokeWatchPermission(s step) bool {
 	c, ok := s.(call)
 	if !ok {
 		return false
@@ -324,22 +324,24 @@ func takesRights(s step) bool {
 
 // closeWatches is a step that closes all watch streams. If nonRootOnly is set, it closes only those of users
 // who may lose permissions.
-type closeWatches struct{ losers bool }
+type closeWatches struct{ nonRootOnly bool }
 
 func (c closeWatches) String() string {
-	return fmt.Sprintf("close the watch streams (non-root only: %v)", c.losers)
+	return fmt.Sprintf("close the watch streams (non-root only: %v)", c.nonRootOnly)
 }
 
-func (c closeWatches) has(user string) bool { return !c.losers || user != "root" && user != witness }
+func (c closeWatches) affects(user string) bool {
+	return !c.nonRootOnly || user != "root" && user != witness
+}
 
-func (c closeWatches) play(_ context.Context, s *side) answer {
+func (c closeWatches) play(_ context.Context, s *server) result {
 	for user, ws := range s.watches.streams {
-		if !c.has(user) {
+		if !c.affects(user) {
 			continue
 		}
 		ws.cancel()
 		<-ws.done
 		delete(s.watches.streams, user)
 	}
-	return answer{}
+	return result{}
 }

@@ -20,8 +20,8 @@ import (
 
 var (
 	// The default covers the NOSPACE alarm, and authentication both disabled and enabled.
-	wantedOps = flag.Int("difftest.ops", 9_000, "number of requests in the differential workload")
-	seed      = flag.Uint64("difftest.seed", 0, "seed of the differential workload (default: random)")
+	workloadOps = flag.Int("difftest.ops", 9_000, "number of requests in the differential workload")
+	seed        = flag.Uint64("difftest.seed", 0, "seed of the differential workload (default: random)")
 )
 
 // soakOps is enough to also cover lease expiry, the CORRUPT alarm, and every error in checkErrorCoverage.
@@ -33,7 +33,7 @@ const (
 	batchesPerRound = 5
 	opsPerBatch     = 200
 	roundsPerPhase  = 7 // Phases alternate between authentication disabled and enabled.
-	mostWatchers    = 60
+	maxWatchers     = 60
 )
 
 // watcher is a watcher that exists on every server.
@@ -44,16 +44,16 @@ type watcher struct {
 	// from is the first revision that has not been compared yet.
 	from int64
 	// compacted is set if the watcher started at a compacted revision.
-	doomed bool
+	compacted bool
 	// compared is set once the watcher's first events have been compared.
-	settled bool
+	compared bool
 }
 
 // workload is the state of one run of the random workload.
 type workload struct {
-	t     *testing.T
-	seed  uint64
-	sides []*side
+	t       *testing.T
+	seed    uint64
+	servers []*server
 	// inKeyspace is set if the workload runs in a keyspace, whose clients may not change the membership.
 	inKeyspace bool
 	g          *generator
@@ -64,24 +64,24 @@ type workload struct {
 	// compactions has the target revision of each compaction.
 	compactions []int64
 	// errorsSeen counts errors by message, and calls counts requests by method.
-	met, calls map[string]int
+	errorsSeen, calls map[string]int
 }
 
 // A long random workload produces the same responses, events and errors on a real etcd and on every engine.
-func TestSameAnswersAsEtcd(t *testing.T) { testSameAnswersAsEtcd(t, *wantedOps) }
+func TestSameAnswersAsEtcd(t *testing.T) { testSameAnswersAsEtcd(t, *workloadOps) }
 
 func TestSoakSameAnswersAsEtcd(t *testing.T) { testSameAnswersAsEtcd(t, soakOps) }
 
 func testSameAnswersAsEtcd(t *testing.T, ops int) {
-	w := newWorkload(t, startSides(t, limits{}))
+	w := newWorkload(t, startServers(t, serverOptions{}))
 	w.run(ops)
 	if ops >= soakOps {
-		w.checkErrorsMet()
+		w.checkErrorCoverage()
 	}
 }
 
-func newWorkload(t *testing.T, sides []*side) *workload {
-	w := &workload{t: t, seed: *seed, sides: sides, met: map[string]int{}, calls: map[string]int{}}
+func newWorkload(t *testing.T, servers []*server) *workload {
+	w := &workload{t: t, seed: *seed, servers: servers, errorsSeen: map[string]int{}, calls: map[string]int{}}
 	if w.seed == 0 {
 		w.seed = rand.Uint64()>>16 | 1
 	}
@@ -97,26 +97,26 @@ func (w *workload) run(ops int) {
 	w.play(w.call("", pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("a")}))
 	for round := 0; w.ops < ops; round++ {
 		if round%roundsPerPhase == roundsPerPhase-1 {
-			w.changePhase()
+			w.toggleAuth()
 		}
 		for range batchesPerRound {
 			var batch []step
 			for range opsPerBatch {
 				next := w.next()
-				if w.g.checked && takesRights(next) {
-					batch = append(batch, closeWatches{losers: true})
+				if w.g.authEnabled && mayRevokeWatchPermission(next) {
+					batch = append(batch, closeWatches{nonRootOnly: true})
 				}
 				batch = append(batch, next)
 			}
 			w.play(batch...)
 		}
-		w.settle()
+		w.compareWatchers()
 		w.endRound(round)
 	}
-	w.settle()
+	w.compareWatchers()
 	w.t.Logf("%d requests without a difference, revision %d", w.ops, w.g.rev)
 	w.t.Logf("requests: %v", w.calls)
-	w.t.Logf("errors: %v", w.met)
+	w.t.Logf("errors: %v", w.errorsSeen)
 }
 
 // watchAll starts the witness's watcher at the next revision.
@@ -128,13 +128,13 @@ func (w *workload) watchAll() {
 // play runs the steps in order on all servers concurrently, and compares the results.
 func (w *workload) play(steps ...step) {
 	w.t.Helper()
-	answers := make([][]answer, len(w.sides))
+	results := make([][]result, len(w.servers))
 	var all sync.WaitGroup
-	for i, s := range w.sides {
+	for i, s := range w.servers {
 		all.Go(func() {
 			for _, step := range steps {
 				a := step.play(w.t.Context(), s)
-				if answers[i] = append(answers[i], a); stuck(a.err) {
+				if results[i] = append(results[i], a); isStuck(a.err) {
 					return
 				}
 			}
@@ -143,19 +143,19 @@ func (w *workload) play(steps ...step) {
 	all.Wait()
 	for n, step := range steps {
 		w.ops++
-		for i, s := range w.sides {
-			if a := answers[i][n]; stuck(a.err) {
+		for i, s := range w.servers {
+			if a := results[i][n]; isStuck(a.err) {
 				w.t.Fatalf("%s is stuck: seed %d, request %d\n%v\n%v", s.name, w.seed, w.ops, step, a)
 			}
 		}
-		want := answers[0][n]
-		for i, s := range w.sides[1:] {
-			if what := difference(want, answers[i+1][n]); what != "" {
+		want := results[0][n]
+		for i, s := range w.servers[1:] {
+			if what := difference(want, results[i+1][n]); what != "" {
 				w.t.Fatalf("%s differs: seed %d, request %d (%s)\n%v\n%s:\n     %v\netcd:\n     %v",
-					what, w.seed, w.ops, w.replayCommand(), step, s.name, answers[i+1][n], want)
+					what, w.seed, w.ops, w.replayCommand(), step, s.name, results[i+1][n], want)
 			}
 		}
-		w.learn(step, want)
+		w.observe(step, want)
 	}
 }
 
@@ -163,15 +163,15 @@ func (w *workload) play(steps ...step) {
 func (w *workload) replayCommand() string {
 	test, ops := "TestSameAnswersAsEtcd", w.ops
 	if w.inKeyspace {
-		test, ops = "TestSameAnswersAsEtcdInKeyspaces", w.ops*keyspaceShare
+		test, ops = "TestSameAnswersAsEtcdInKeyspaces", w.ops*keyspaceOpsDivisor
 	}
 	return fmt.Sprintf("go test ./server/test/differential -run '%s$' -difftest.seed=%d -difftest.ops=%d", test, w.seed, ops)
 }
 
 // observe updates the state from which later requests are generated.
-func (w *workload) learn(s step, a answer) {
+func (w *workload) observe(s step, a result) {
 	if a.err != nil {
-		w.met[status.Convert(a.err).Message()]++
+		w.errorsSeen[status.Convert(a.err).Message()]++
 	}
 	for _, m := range a.messages {
 		if h, ok := m.(interface{ GetHeader() *pb.ResponseHeader }); ok {
@@ -181,7 +181,7 @@ func (w *workload) learn(s step, a answer) {
 	switch s := s.(type) {
 	case call:
 		w.calls[s.method[strings.LastIndex(s.method, "/")+1:]]++
-		w.learnCall(s, a)
+		w.observeCall(s, a)
 	case createWatch:
 		w.calls["Watch"]++
 		if a.err != nil || s.as == witness {
@@ -189,27 +189,27 @@ func (w *workload) learn(s step, a answer) {
 		}
 		r := a.messages[0].(*pb.WatchResponse)
 		if r.Canceled {
-			w.met[r.CancelReason]++
+			w.errorsSeen[r.CancelReason]++
 			return
 		}
 		start := s.request.StartRevision
 		w.watchers = append(w.watchers, &watcher{
-			as: s.as, id: r.WatchId, request: s.request, doomed: start > 0 && start < w.g.compacted,
+			as: s.as, id: r.WatchId, request: s.request, compacted: start > 0 && start < w.g.compacted,
 			from: max(start, 0),
 		})
 		if start == 0 {
 			w.watchers[len(w.watchers)-1].from = r.Header.Revision + 1
 		}
 	case cancelWatch:
-		w.forget(func(v *watcher) bool { return v.as == s.as && v.id == s.id })
+		w.removeWatchers(func(v *watcher) bool { return v.as == s.as && v.id == s.id })
 	case closeWatches:
-		w.forget(func(v *watcher) bool { return s.has(v.as) })
+		w.removeWatchers(func(v *watcher) bool { return s.affects(v.as) })
 	case catchUp:
 		w.history = append(w.history, a.messages[0].(*pb.WatchResponse).Events...)
 	}
 }
 
-func (w *workload) learnCall(c call, a answer) {
+func (w *workload) observeCall(c call, a result) {
 	if a.err != nil {
 		return
 	}
@@ -219,19 +219,21 @@ func (w *workload) learnCall(c call, a answer) {
 		w.compactions = append(w.compactions, r.Revision)
 		w.history = slices.DeleteFunc(w.history, func(e *mvccpb.Event) bool { return e.Kv.ModRevision < r.Revision })
 	case *pb.AuthEnableRequest:
-		w.g.checked = true
+		w.g.authEnabled = true
 	case *pb.AuthDisableRequest:
-		w.g.checked = false
+		w.g.authEnabled = false
 	}
 }
 
-func (w *workload) forget(gone func(*watcher) bool) { w.watchers = slices.DeleteFunc(w.watchers, gone) }
+func (w *workload) removeWatchers(gone func(*watcher) bool) {
+	w.watchers = slices.DeleteFunc(w.watchers, gone)
+}
 
 func (w *workload) call(as, method string, r proto.Message) step { return call{as, method, r} }
 
 // compareWatchers waits until every watcher has received the matching events that the witness saw, and
 // compares them.
-func (w *workload) settle() {
+func (w *workload) compareWatchers() {
 	w.t.Helper()
 	// Create a new revision, so that there is an event to wait for.
 	w.play(w.call("root", pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("a")}))
@@ -241,9 +243,9 @@ func (w *workload) settle() {
 	var steps []step
 	streams := map[string]bool{}
 	for _, v := range w.watchers {
-		e := expect{as: v.as, id: v.id, canceled: v.doomed, early: v.request.StartRevision > 0 && !v.settled}
-		v.settled = true
-		if !v.doomed {
+		e := expectEvents{as: v.as, id: v.id, canceled: v.compacted, ignorePrevKV: v.request.StartRevision > 0 && !v.compared}
+		v.compared = true
+		if !v.compacted {
 			e.events = v.count(w.history)
 			v.from = max(v.from, now+1)
 		}
@@ -257,7 +259,7 @@ func (w *workload) settle() {
 	}
 	w.play(steps...)
 	for _, v := range slices.Clone(w.watchers) {
-		if v.doomed { // etcd reports no progress until the client has also canceled these watchers.
+		if v.compacted { // etcd reports no progress until the client has also canceled these watchers.
 			w.play(cancelWatch{v.as, v.id})
 		}
 	}
@@ -289,7 +291,7 @@ func (w *workload) endRound(round int) {
 	case 3:
 		w.alarm(pb.AlarmType(1 + round/20%2)) // NOSPACE, then CORRUPT
 	case 13:
-		w.expire()
+		w.expireLease()
 	}
 }
 
@@ -324,7 +326,7 @@ func (w *workload) alarm(kind pb.AlarmType) {
 }
 
 // expireLease lets a lease expire, which deletes its key.
-func (w *workload) expire() {
+func (w *workload) expireLease() {
 	w.t.Helper()
 	const id = 99
 	w.play(
@@ -336,7 +338,7 @@ func (w *workload) expire() {
 }
 
 // initialPermissions are the initial permissions of the role r1.
-var firstPermissions = []*authpb.Permission{
+var initialPermissions = []*authpb.Permission{
 	{PermType: authpb.Permission_READWRITE, Key: []byte("a"), RangeEnd: []byte("c")},
 	{PermType: authpb.Permission_READ, Key: []byte("k/"), RangeEnd: []byte("k0")},
 	{PermType: authpb.Permission_WRITE, Key: []byte("k/1"), RangeEnd: []byte("k/3")},
@@ -344,12 +346,12 @@ var firstPermissions = []*authpb.Permission{
 
 // toggleAuth enables or disables authentication. It closes all watches first, because MetaStore would cancel
 // anonymous ones and etcd would not.
-func (w *workload) changePhase() {
+func (w *workload) toggleAuth() {
 	w.t.Helper()
-	w.settle()
+	w.compareWatchers()
 	w.play(closeWatches{})
 	defer w.watchAll()
-	if w.g.checked {
+	if w.g.authEnabled {
 		w.play(w.call("root", pb.Auth_AuthDisable_FullMethodName, &pb.AuthDisableRequest{}))
 		return
 	}
@@ -359,7 +361,7 @@ func (w *workload) changePhase() {
 		w.call("", pb.Auth_UserGrantRole_FullMethodName, &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"}),
 		w.call("", pb.Auth_RoleAdd_FullMethodName, &pb.AuthRoleAddRequest{Name: "r1"}),
 	}
-	for _, r := range firstPermissions {
+	for _, r := range initialPermissions {
 		steps = append(steps, w.call("", pb.Auth_RoleGrantPermission_FullMethodName, &pb.AuthRoleGrantPermissionRequest{Name: "r1", Perm: r}))
 	}
 	for _, u := range [][2]string{{"u1", "r1"}, {"u2", "r1"}, {witness, "root"}} {
@@ -404,7 +406,7 @@ func (v *watcher) wants(e *mvccpb.Event) bool {
 }
 
 // checkErrorCoverage checks that a long run has triggered every expected error.
-func (w *workload) checkErrorsMet() {
+func (w *workload) checkErrorCoverage() {
 	w.t.Helper()
 	for _, want := range []error{
 		rpctypes.ErrGRPCCompacted, rpctypes.ErrGRPCFutureRev, rpctypes.ErrGRPCKeyNotFound, rpctypes.ErrGRPCDuplicateKey,
@@ -413,7 +415,7 @@ func (w *workload) checkErrorsMet() {
 		rpctypes.ErrGRPCPermissionDenied, rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrGRPCAuthFailed,
 		rpctypes.ErrGRPCMemberNotFound, rpctypes.ErrGRPCMemberBadURLs,
 	} {
-		if text := status.Convert(want).Message(); w.met[text] == 0 {
+		if text := status.Convert(want).Message(); w.errorsSeen[text] == 0 {
 			w.t.Errorf("the run never met %q", text)
 		}
 	}

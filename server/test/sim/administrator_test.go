@@ -26,20 +26,20 @@ import (
 // an unknown outcome. Each additional group raises the limit by one.
 const maxKeyspaces = 3
 
-func (w *world) beginAdministrators() {
-	w.admins = rand.New(rand.NewPCG(w.seed, 998))
+func (w *world) startAdministrators() {
+	w.adminRand = rand.New(rand.NewPCG(w.seed, 998))
 	if w.p.keyspaces {
-		w.after(about(w.admins, 200*millisecond), w.raiseLevel)
+		w.after(jitter(w.adminRand, 200*millisecond), w.raiseFeatureLevel)
 	}
 }
 
 // raiseFeatureLevel raises the cluster to the newest feature level, which keyspaces require.
-func (w *world) raiseLevel() {
-	if w.calm {
+func (w *world) raiseFeatureLevel() {
+	if w.healing {
 		return
 	}
-	again := func() { w.after(about(w.admins, 200*millisecond), w.raiseLevel) }
-	r := w.anyProcess()
+	again := func() { w.after(jitter(w.adminRand, 200*millisecond), w.raiseFeatureLevel) }
+	r := w.randomProcess()
 	if r == nil {
 		again()
 		return
@@ -49,39 +49,39 @@ func (w *world) raiseLevel() {
 		for _, m := range r.first.machine().Members() {
 			ids = append(ids, m.ID)
 		}
-		result, _, err := r.first.host.Propose(ctx, state.RaiseLevel(state.NewestLevel, ids))
+		result, _, err := r.first.driver.Propose(ctx, state.RaiseLevel(state.NewestLevel, ids))
 		return cmp.Or(err, result.Err)
 	}, func(err error) {
 		if err != nil {
 			again()
 			return
 		}
-		w.beginKeyspaces()
+		w.startKeyspaceOps()
 	})
 }
 
-func (w *world) beginKeyspaces() {
-	w.after(about(w.admins, 500*millisecond), w.administer)
-	w.after(second, w.endImports)
-	w.after(about(w.admins, second), w.undeleteAny)
+func (w *world) startKeyspaceOps() {
+	w.after(jitter(w.adminRand, 500*millisecond), w.administer)
+	w.after(second, w.abortOrphanedImports)
+	w.after(jitter(w.adminRand, second), w.undeleteRandom)
 	if w.p.restores {
-		w.after(about(w.admins, second), w.restoreAny)
+		w.after(jitter(w.adminRand, second), w.restoreRandom)
 	}
 	if w.p.groups > 0 {
-		w.after(about(w.admins, 500*millisecond), w.addGroup)
+		w.after(jitter(w.adminRand, 500*millisecond), w.addGroup)
 	}
 	if w.p.moves {
-		w.after(about(w.admins, 2*second), w.moveAny)
+		w.after(jitter(w.adminRand, 2*second), w.moveRandom)
 	}
 }
 
 // addGroup adds Raft groups until there are as many as the profile specifies.
 func (w *world) addGroup() {
-	r := w.anyProcess()
-	if w.calm || len(w.truth.groups) > w.p.groups {
+	r := w.randomProcess()
+	if w.healing || len(w.oracle.groups) > w.p.groups {
 		return
 	}
-	again := func() { w.after(about(w.admins, second), w.addGroup) }
+	again := func() { w.after(jitter(w.adminRand, second), w.addGroup) }
 	if r == nil {
 		again()
 		return
@@ -102,45 +102,45 @@ func (w *world) addGroup() {
 
 // administer creates, imports, limits or deletes a keyspace.
 func (w *world) administer() {
-	if w.calm {
+	if w.healing {
 		return
 	}
-	w.after(about(w.admins, 700*millisecond), w.administer)
-	r := w.anyProcess()
+	w.after(jitter(w.adminRand, 700*millisecond), w.administer)
+	r := w.randomProcess()
 	if r == nil {
 		return
 	}
-	all, n := w.truth.current, w.admins.IntN(10)
+	all, n := w.oracle.current, w.adminRand.IntN(10)
 	if len(all) == 0 || (n < 4 && len(all) < maxKeyspaces+w.p.groups) {
-		r.create(w.admins.IntN(5) < 2)
+		r.createKeyspace(w.adminRand.IntN(5) < 2)
 		return
 	}
-	k := all[w.admins.IntN(len(all))]
-	usable, _ := k.life.usable(k.group.index)
-	full, _ := k.full.at(k.group.index)
+	k := all[w.adminRand.IntN(len(all))]
+	usable, _ := k.inGroup.usable(k.group.index)
+	full, _ := k.noSpace.at(k.group.index)
 	switch {
 	case n < 5:
-		r.delete(k)
+		r.deleteKeyspace(k)
 	case n < 6:
-		r.retire(k)
+		r.softDelete(k)
 	case usable && full:
-		w.call(r, other(k, nospace(w, pb.AlarmRequest_DEACTIVATE), nil))
+		w.submit(r, newOtherOp(k, noSpaceAlarm(w, pb.AlarmRequest_DEACTIVATE), nil))
 	case usable && n < 8:
-		w.call(r, other(k, nospace(w, pb.AlarmRequest_ACTIVATE), nil))
+		w.submit(r, newOtherOp(k, noSpaceAlarm(w, pb.AlarmRequest_ACTIVATE), nil))
 	}
 }
 
 // noSpaceAlarm returns a command that activates or deactivates a keyspace's NOSPACE alarm.
-func nospace(w *world, do pb.AlarmRequest_AlarmAction) state.Command {
+func noSpaceAlarm(w *world, do pb.AlarmRequest_AlarmAction) state.Command {
 	return command(w, state.KindAlarm, &pb.AlarmRequest{Action: do, Alarm: pb.AlarmType_NOSPACE, MemberID: 1})
 }
 
 // createKeyspace creates or imports a keyspace. It draws from a small set of names, so that most names are
 // reused.
-func (r *process) create(filling bool) {
+func (r *process) createKeyspace(filling bool) {
 	w := r.w
-	i := state.KeyspaceInfo{Name: fmt.Sprintf("t%d", w.admins.IntN(maxKeyspaces+1+w.p.groups)), Importing: filling}
-	i.Settings.QuotaBytes = w.admins.Int64N(3)
+	i := state.KeyspaceInfo{Name: fmt.Sprintf("t%d", w.adminRand.IntN(maxKeyspaces+1+w.p.groups)), Importing: filling}
+	i.Settings.QuotaBytes = w.adminRand.Int64N(3)
 	end := func() {}
 	if filling {
 		end = r.all.BeginImport(i.Name)
@@ -152,50 +152,50 @@ func (r *process) create(filling bool) {
 	}, func(err error) {
 		var k *keyspace
 		if err == nil {
-			k = w.truth.keyspaces[made.ID()]
+			k = w.oracle.keyspaces[made.ID()]
 		}
 		if k == nil || !filling {
 			end()
 			return
 		}
-		if k.home.opened != never {
+		if k.inCatalog.opened != never {
 			w.failf("member %d makes a keyspace for an import, and gets%s, which somebody else uses", r.m.id, k)
 		}
-		r.fillImport(k, made, w.contents(k), end)
+		r.runImport(k, made, w.randomImport(k), end)
 	})
 }
 
 // abortOrphanedImports makes the leader abort the imports and restores that no member is running anymore, as
 // package node does.
-func (w *world) endImports() {
-	w.after(second, w.endImports)
+func (w *world) abortOrphanedImports() {
+	w.after(second, w.abortOrphanedImports)
 	r := w.leader()
-	if r == nil || w.planted == plantLeftovers || len(r.requests[importsLane]) > 0 {
+	if r == nil || w.bug == bugOrphanedImports || len(r.requests[importsLane]) > 0 {
 		return
 	}
 	if slices.ContainsFunc(r.first.machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Importing || k.Info().Replaces != 0 }) {
-		r.ask(importsLane, "end imports", r.all.AbortOrphanedImports, func(error) {})
+		r.requestInLane(importsLane, "end imports", r.all.AbortOrphanedImports, func(error) {})
 	}
 }
 
 // deleteKeyspace deletes a keyspace. Once the deletion is acknowledged, no client can use the keyspace.
-func (r *process) delete(k *keyspace) {
+func (r *process) deleteKeyspace(k *keyspace) {
 	s := r.all.Machine().Find(k.name)
-	if s == nil || r.w.truth.places[s.ID()] == nil || r.w.truth.places[s.ID()].in != k {
+	if s == nil || r.w.oracle.placements[s.ID()] == nil || r.w.oracle.placements[s.ID()].keyspace != k {
 		return
 	}
 	r.request("delete "+k.name, func(ctx context.Context) error {
 		return r.all.Delete(ctx, auth.Identity{}, s.ID())
 	}, func(err error) {
 		if err == nil && k.deletedAt == 0 {
-			k.deletedAt = r.w.stamp()
+			k.deletedAt = r.w.nextTimestamp()
 		}
 	})
 }
 
 // runImport imports the parts in order, opens the keyspace, and calls end. It stops early if the outcome of a
 // proposal is unknown.
-func (r *process) fillImport(k *keyspace, target *state.Keyspace, parts []state.ImportChunk, end func()) {
+func (r *process) runImport(k *keyspace, target *state.Keyspace, parts []state.ImportChunk, end func()) {
 	next := state.FinishImport(k.id)
 	if len(parts) > 0 {
 		next = state.ImportRows(k.id, parts[0])
@@ -206,10 +206,10 @@ func (r *process) fillImport(k *keyspace, target *state.Keyspace, parts []state.
 		w := r.w
 		refused := errors.Is(err, state.ErrKeyspaceNotFound) || errors.Is(err, state.ErrKeyspaceExists) || errors.Is(err, state.ErrMalformed)
 		switch {
-		case refused && !k.wasMissing(0):
+		case refused && !k.mayHaveBeenMissing(0):
 			w.failf("member %d refuses to import%s: %v", r.m.id, k, err)
-		case err == nil && len(parts) > 0 && !w.calm:
-			r.fillImport(k, target, parts[1:], end)
+		case err == nil && len(parts) > 0 && !w.healing:
+			r.runImport(k, target, parts[1:], end)
 			return
 		case err == nil && len(parts) == 0:
 			w.stats[importsCount]++
@@ -220,7 +220,7 @@ func (r *process) fillImport(k *keyspace, target *state.Keyspace, parts []state.
 
 // randomImport generates the parts of an import: a lease, and random puts, some of which use the lease. The
 // oracle records the puts as if they had been published.
-func (w *world) contents(k *keyspace) (parts []state.ImportChunk) {
+func (w *world) randomImport(k *keyspace) (parts []state.ImportChunk) {
 	h := w.newLease(k, 1+w.rng.Int64N(3))
 	b := engine.NewBatch()
 	lease.Lease{ID: h.id, TTLSeconds: h.ttl / second}.Stage(b, state.KeyspacePrefix(k.id))
@@ -237,7 +237,7 @@ func (w *world) contents(k *keyspace) (parts []state.ImportChunk) {
 		} else {
 			k.imported[i] = string(kv.Value)
 		}
-		row := k.importing(w, kv)
+		row := k.recordImportedPut(w, kv)
 		if w.chance(0.3) {
 			parts = append(parts, state.ImportChunk{})
 		}
@@ -248,15 +248,15 @@ func (w *world) contents(k *keyspace) (parts []state.ImportChunk) {
 }
 
 // recordImportedPut records a put at the next revision, and returns its MVCC row.
-func (k *keyspace) importing(w *world, kv *mvccpb.KeyValue) mvcc.Row {
+func (k *keyspace) recordImportedPut(w *world, kv *mvccpb.KeyValue) mvcc.Row {
 	kv.CreateRevision, kv.ModRevision, kv.Version = k.rev+1, k.rev+1, 1
-	for _, ev := range k.list {
+	for _, ev := range k.allEvents {
 		if string(ev.Kv.Key) == string(kv.Key) {
 			kv.CreateRevision, kv.Version = ev.Kv.CreateRevision, ev.Kv.Version+1
 		}
 	}
 	k.rev++
-	k.note(w, k.rev, &mvccpb.Event{Kv: kv})
+	k.recordEvent(w, k.rev, &mvccpb.Event{Kv: kv})
 	value, err := proto.Marshal(kv)
 	if err != nil {
 		w.failf("encode a pair: %v", err)
@@ -266,52 +266,52 @@ func (k *keyspace) importing(w *world, kv *mvccpb.KeyValue) mvcc.Row {
 }
 
 // randomKeyspace returns the default keyspace or another one, which may be deleted or not yet open.
-func (w *world) anyKeyspace(rng *rand.Rand) *keyspace {
+func (w *world) randomKeyspace(rng *rand.Rand) *keyspace {
 	n := rng.IntN(100)
-	if others := w.truth.current; n < 25*(1+w.p.groups) && len(others) > 0 {
+	if others := w.oracle.current; n < 25*(1+w.p.groups) && len(others) > 0 {
 		return others[n%len(others)]
 	}
-	if n == 99 && w.truth.gone != nil {
-		return w.truth.gone
+	if n == 99 && w.oracle.lastDeleted != nil {
+		return w.oracle.lastDeleted
 	}
-	return w.truth.first
+	return w.oracle.defaultKeyspace
 }
 
 // findKeyspace returns the member's copy of a keyspace, or nil if the keyspace is not usable on the member.
 // It checks that the result is consistent with the member's applied indexes, and that a member that serves
 // clients has not regressed.
-func (r *process) find(k *keyspace) *state.Keyspace {
+func (r *process) findKeyspace(k *keyspace) *state.Keyspace {
 	if k.id == state.DefaultKeyspace {
 		return r.first.machine().Keyspace
 	}
 	home := r.first.applied()
-	s, p := r.all.Find(k.nameAt(home)), k.placeAt(home)
+	s, p := r.all.Find(k.nameAt(home)), k.placementAt(home)
 	if s != nil && (s.ID() != p.id || !s.Ready()) {
 		s = nil
 	}
-	in := r.in(p.group.id).applied()
-	listed, _ := p.home.usable(home)
-	usable, _ := p.life.usable(in)
-	answered := r.answers(k) && r.m.answeredRev[k.id] > 0 && home < p.home.deleted && in < p.life.deleted
+	in := r.group(p.group.id).applied()
+	listed, _ := p.inCatalog.usable(home)
+	usable, _ := p.inGroup.usable(in)
+	answered := r.canServe(k) && r.m.servedRev[k.id] > 0 && home < p.inCatalog.deleted && in < p.inGroup.deleted
 	answered = answered && (p.from == nil || usable) // It may have served the keyspace from another placement.
-	answered = answered && !p.home.away.after(home) && !p.life.away.after(in)
-	lost := s == nil && (p.home.mustBe(home) && p.life.mustBe(in) || answered)
+	answered = answered && !p.inCatalog.softDeleted.after(home) && !p.inGroup.softDeleted.after(in)
+	lost := s == nil && (p.inCatalog.mustExist(home) && p.inGroup.mustExist(in) || answered)
 	if lost || (s != nil && !(listed && usable)) {
 		r.w.failf("member %d has the keyspace%s at index %d, %d in its group: %v; the catalogue has it at %+v, and the group at %+v",
-			r.m.id, k, home, in, s != nil, *p.home, *p.life)
+			r.m.id, k, home, in, s != nil, *p.inCatalog, *p.inGroup)
 	}
 	return s
 }
 
 // canServe reports whether the member's state is recent enough to serve a keyspace's clients, as package rpc
 // decides it.
-func (r *process) answers(k *keyspace) bool {
-	g := r.in(k.placeAt(r.first.applied()).group.id)
-	return r.first.host.IsCaughtUp() && g != nil && g.host.IsCaughtUp() || r.w.planted == plantOldState
+func (r *process) canServe(k *keyspace) bool {
+	g := r.group(k.placementAt(r.first.applied()).group.id)
+	return r.first.driver.IsCaughtUp() && g != nil && g.driver.IsCaughtUp() || r.w.bug == bugServeOldState
 }
 
 // checkPurged checks that a member has no rows of deleted keyspaces.
-func (g *groupHost) checkPurged() {
+func (g *groupDriver) checkPurged() {
 	m := g.machine()
 	for s := range engine.Space(engine.SpaceCount) {
 		err := m.Options().Engine.Scan(s, engine.FirstKeyspace.Key(), engine.LocalRows.Key(), func(key, _ []byte) (bool, error) {

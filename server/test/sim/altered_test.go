@@ -14,14 +14,14 @@ import (
 // them in the same way.
 
 // commandBugs lists the injected bugs that alter commands.
-var altering = []planted{
-	plantStrayExpiry, plantLateFreeze, plantEarlySwitch, plantNoGap, plantHalfRestored, plantForgetRevs,
+var commandBugs = []injectedBug{
+	bugExpiryInWrongKeyspace, bugLateFreeze, bugEarlySwitch, bugNoRevisionGap, bugPartialRestore, bugForgetRevs,
 }
 
 // alterCommands returns the entries with their commands altered by the injected bug, if it is one of
 // commandBugs.
-func (w *world) altered(a *replica.Apply) *replica.Apply {
-	if !slices.Contains(altering, w.planted) {
+func (w *world) alterCommands(a *replica.Apply) *replica.Apply {
+	if !slices.Contains(commandBugs, w.bug) {
 		return a
 	}
 	changed := *a
@@ -35,7 +35,7 @@ func (w *world) altered(a *replica.Apply) *replica.Apply {
 			w.failf("decode entry %d: %v", e.GetIndex(), err)
 		}
 		for j := range commands {
-			w.alter(&commands[j], e.GetIndex())
+			w.alterCommand(&commands[j], e.GetIndex())
 		}
 		changed.Entries[i] = proto.CloneOf(e)
 		changed.Entries[i].Data = state.EncodeCommands(origin, seq, commands)
@@ -43,32 +43,32 @@ func (w *world) altered(a *replica.Apply) *replica.Apply {
 	return &changed
 }
 
-func (w *world) alter(c *state.Command, index uint64) {
+func (w *world) alterCommand(c *state.Command, index uint64) {
 	switch c.Kind {
 	case state.KindLeaseExpire:
-		if w.planted == plantStrayExpiry {
+		if w.bug == bugExpiryInWrongKeyspace {
 			c.Keyspace = state.DefaultKeyspace
 		}
 	case state.KindKeyspaceFreeze:
-		if w.neverFreezes(w.truth.placeIn(c.Body[4:])) {
+		if w.skipsFreeze(w.oracle.placementFor(c.Body[4:])) {
 			c.Body = append(slices.Clone(c.Body[:8]), 0) // Only the switch stops writes.
 		}
 	case state.KindImportRows:
-		if p := w.truth.placeIn(c.Body); p == nil || !p.restores() {
+		if p := w.oracle.placementFor(c.Body); p == nil || !p.isRestore() {
 			return
 		}
 		last := compactedBy(c.Body) != 0
-		if last && w.planted == plantNoGap || !last && w.planted == plantHalfRestored && index%2 == 0 {
+		if last && w.bug == bugNoRevisionGap || !last && w.bug == bugPartialRestore && index%2 == 0 {
 			c.Body = append(slices.Clone(c.Body[:4]), 0, 0) // no rows
 		}
 	case state.KindKeyspaceDeleteAtRev, state.KindKeyspaceSoftDelete:
-		if w.planted == plantForgetRevs {
+		if w.bug == bugForgetRevs {
 			c.Body = slices.Concat(c.Body[:4], make([]byte, 8), c.Body[12:])
 		}
 	}
 }
 
 // skipsFreeze reports whether an injected bug leaves a keyspace writable until target has replaced it.
-func (w *world) neverFreezes(target *place) bool {
-	return target != nil && (w.planted == plantEarlySwitch && target.restores() || w.planted == plantLateFreeze && !target.restores())
+func (w *world) skipsFreeze(target *placement) bool {
+	return target != nil && (w.bug == bugEarlySwitch && target.isRestore() || w.bug == bugLateFreeze && !target.isRestore())
 }

@@ -20,10 +20,10 @@ import (
 
 const (
 	// compactionHoldTime replaces state.MaxCompactionHold, which is longer than a run.
-	keepTime = 2 * time.Second
+	compactionHoldTime = 2 * time.Second
 	// heldCompactionPause is the delay between two steps of a compaction that may be waiting for the
 	// archiver.
-	keptPause = 20 * millisecond
+	heldCompactionPause = 20 * millisecond
 	// archiverID is ChangesRequest.Caller.
 	archiverID = 1
 )
@@ -35,21 +35,21 @@ type archiver struct {
 	// pause is the mean delay between a recovery point and the next request.
 	pause int64
 	// target is the process that received the last request.
-	asked *process
+	target *process
 	// all accumulates every response, and builds the next request.
 	all   *changefeed.Contents
-	round *round
+	chain *archiveChain
 	// holds has the compaction holds that members have granted.
-	kept map[*state.Keyspace]keptRows
+	holds map[*state.Keyspace]compactionHold
 }
 
 // archiveChain has the responses since the archiver last started a base snapshot. A restore reads only one
 // chain.
-type round struct {
-	answers  []*metastorepb.ChangesResponse
-	contents *changefeed.Contents
+type archiveChain struct {
+	responses []*metastorepb.ChangesResponse
+	contents  *changefeed.Contents
 	// last is the chain's latest recovery point.
-	last moment
+	last recoveryPoint
 }
 
 // changesCall is a change feed request, together with what was known when it started.
@@ -57,7 +57,7 @@ type changesCall struct {
 	r       *process
 	request *metastorepb.ChangesRequest
 	// began is the logical timestamp of the request, and timeout is how long the archiver waits.
-	began, limit int64
+	began, timeout int64
 	// acked has the highest acknowledged revision of each keyspace, and usable the keyspaces that existed.
 	acked  map[*keyspace]int64
 	usable []*keyspace
@@ -67,51 +67,51 @@ type changesCall struct {
 
 // startArchiver starts an archiver for a fraction of the seeds. Running one for every seed would make the
 // simulator much slower.
-func (w *world) beginArchiver() {
+func (w *world) startArchiver() {
 	rng := rand.New(rand.NewPCG(w.seed, 997))
 	oneIn, pause := 10, 200*millisecond
 	if w.p.moves { // Some requests must fall within the short window in which a keyspace switches groups.
 		oneIn, pause = 2, 50*millisecond
 	}
-	if rng.IntN(oneIn) != 1 && w.planted != plantStaleChanges && w.planted != plantSkippedRow {
+	if rng.IntN(oneIn) != 1 && w.bug != bugStaleChanges && w.bug != bugSkippedRow {
 		return
 	}
-	a := &archiver{w: w, rng: rng, pause: pause, all: newContents(), round: &round{contents: newContents()}, kept: map[*state.Keyspace]keptRows{}}
+	a := &archiver{w: w, rng: rng, pause: pause, all: newContents(), chain: &archiveChain{contents: newContents()}, holds: map[*state.Keyspace]compactionHold{}}
 	w.archiver = a
-	w.after(about(rng, second), a.follow)
-	w.after(about(rng, 3*second), a.compact)
+	w.after(jitter(rng, second), a.poll)
+	w.after(jitter(rng, 3*second), a.compact)
 }
 
 // newContents returns contents that do not need to be closed, because all rows of a run fit in memory.
 func newContents() *changefeed.Contents { return changefeed.NewContents(changefeed.ContentsOptions{}) }
 
 // poll sends the next request and reschedules itself, until fault injection stops.
-func (a *archiver) follow() {
+func (a *archiver) poll() {
 	w := a.w
-	if w.calm {
+	if w.healing {
 		return
 	}
 	if a.rng.IntN(25) == 0 {
 		a.all.BeginCopy()
-		a.round = &round{contents: newContents()}
+		a.chain = &archiveChain{contents: newContents()}
 	}
-	a.ask(1<<a.rng.IntN(12), func(more bool) {
-		pause := about(a.rng, a.pause)
+	a.send(1<<a.rng.IntN(12), func(more bool) {
+		pause := jitter(a.rng, a.pause)
 		if more {
 			pause /= 10
 		}
-		w.after(pause, a.follow)
+		w.after(pause, a.poll)
 	})
 }
 
 // compact adds to the compactions of the nemesis, which are too rare to overtake the archiver.
 func (a *archiver) compact() {
 	w := a.w
-	if w.calm {
+	if w.healing {
 		return
 	}
-	w.after(about(a.rng, 3*second), a.compact)
-	if r := w.anyProcess(); r != nil {
+	w.after(jitter(a.rng, 3*second), a.compact)
+	if r := w.randomProcess(); r != nil {
 		compact(w, r)
 	}
 }
@@ -119,12 +119,12 @@ func (a *archiver) compact() {
 // finish runs the archiver until it has caught up with the settled cluster.
 func (a *archiver) finish() {
 	w := a.w
-	for deadline, done := w.now+healTime, false; !done; {
+	for deadline, done := w.now+recoveryTimeout, false; !done; {
 		answered := false
-		if a.asked = w.leader(); a.asked == nil {
+		if a.target = w.leader(); a.target == nil {
 			w.runUntil(w.now+second, nil)
 		}
-		a.ask(1<<20, func(more bool) { answered, done = true, !more && a.round.contents.Complete() })
+		a.send(1<<20, func(more bool) { answered, done = true, !more && a.chain.contents.Complete() })
 		if !w.runUntil(deadline, func() bool { return answered }) {
 			w.failf("the archiver does not catch up")
 		}
@@ -133,21 +133,21 @@ func (a *archiver) finish() {
 
 // send sends a request, usually to the same member as before. It calls then with more set if the request did
 // not reach a recovery point.
-func (a *archiver) ask(maxBytes int, then func(more bool)) {
+func (a *archiver) send(maxBytes int, then func(more bool)) {
 	w := a.w
-	if a.asked == nil || a.asked.m.process != a.asked || !w.calm && a.rng.IntN(3) == 0 {
-		a.asked = w.anyProcess()
+	if a.target == nil || a.target.m.process != a.target || !w.healing && a.rng.IntN(3) == 0 {
+		a.target = w.randomProcess()
 	}
-	if a.asked == nil {
+	if a.target == nil {
 		w.after(second, func() { then(true) })
 		return
 	}
-	c := a.newCall(a.asked)
-	c.r.ask(changesLane, "collect the sources of changes", c.collect, func(err error) {
+	c := a.newCall(a.target)
+	c.r.requestInLane(changesLane, "collect the sources of changes", c.collect, func(err error) {
 		// The member keeps applying entries while the request waits to read.
-		w.after(1+about(a.rng, 5*millisecond), func() {
+		w.after(1+jitter(a.rng, 5*millisecond), func() {
 			if err != nil || c.r.m.process != c.r {
-				a.asked = nil
+				a.target = nil
 				then(true)
 				return
 			}
@@ -158,14 +158,14 @@ func (a *archiver) ask(maxBytes int, then func(more bool)) {
 
 func (a *archiver) newCall(r *process) *changesCall {
 	w := a.w
-	c := &changesCall{r: r, request: a.all.Request(archiverID), began: w.stamp(), acked: map[*keyspace]int64{}}
-	c.limit = second/2 + a.rng.Int64N(second)
-	for _, k := range w.truth.keyspaces {
+	c := &changesCall{r: r, request: a.all.Request(archiverID), began: w.nextTimestamp(), acked: map[*keyspace]int64{}}
+	c.timeout = second/2 + a.rng.Int64N(second)
+	for _, k := range w.oracle.keyspaces {
 		c.acked[k] = k.ackedRev
 	}
-	c.usable = slices.DeleteFunc(append([]*keyspace{w.truth.first}, w.truth.current...), func(k *keyspace) bool { return !k.usable() })
+	c.usable = slices.DeleteFunc(append([]*keyspace{w.oracle.defaultKeyspace}, w.oracle.current...), func(k *keyspace) bool { return !k.usable() })
 	for i, p := range c.request.Positions {
-		if w.planted == plantSkippedRow && p.Sub > 0 {
+		if w.bug == bugSkippedRow && p.Sub > 0 {
 			c.request.Positions[i] = proto.CloneOf(p)
 			c.request.Positions[i].Sub++
 		}
@@ -176,13 +176,13 @@ func (a *archiver) newCall(r *process) *changesCall {
 // collect collects the change feed sources, as package rpc does.
 func (c *changesCall) collect(ctx context.Context) (err error) {
 	r := c.r
-	ctx, cancel := context.WithTimeout(ctx, duration(c.limit))
+	ctx, cancel := context.WithTimeout(ctx, duration(c.timeout))
 	defer cancel()
-	if err := r.first.host.ReadBarrier(ctx); err != nil {
+	if err := r.first.driver.ReadBarrier(ctx); err != nil {
 		return err
 	}
 	c.sources, err = changefeed.Sources(ctx, r.first.machine().Keyspace, r.all, func(ctx context.Context, k *state.Keyspace) error {
-		if r.w.planted == plantStaleChanges {
+		if r.w.bug == bugStaleChanges {
 			return nil
 		}
 		return r.all.Handle(k).ReadBarrier(ctx)
@@ -194,9 +194,9 @@ func (c *changesCall) collect(ctx context.Context) (err error) {
 // reach a recovery point.
 func (a *archiver) read(c *changesCall, maxBytes int) (more bool) {
 	w := a.w
-	w.setTime()
-	a.checkKept(c)
-	resp, err := changefeed.Read(c.sources, c.request, changefeed.ReadOptions{ClusterID: clusterID, MaxBytes: maxBytes, Now: time.Now().Add(keepTime - state.MaxCompactionHold)})
+	w.syncClock()
+	a.checkHolds(c)
+	resp, err := changefeed.Read(c.sources, c.request, changefeed.ReadOptions{ClusterID: clusterID, MaxBytes: maxBytes, Now: time.Now().Add(compactionHoldTime - state.MaxCompactionHold)})
 	if errors.Is(err, engine.ErrClosed) { // A snapshot has replaced the state.
 		return true
 	}
@@ -204,21 +204,21 @@ func (a *archiver) read(c *changesCall, maxBytes int) (more bool) {
 		w.failf("member %d: read changes: %v", c.r.m.id, err)
 	}
 	w.tracef("%d answers the archiver with %d keyspaces, deleted %v, more %v", c.r.m.id, len(resp.Keyspaces), resp.Deleted, resp.More)
-	a.checkAnswer(c, resp)
-	a.noteKept(c, resp)
-	a.round.answers = append(a.round.answers, resp)
-	if err := errors.Join(changefeed.CheckRows(resp), a.all.Add(resp), a.round.contents.Add(resp)); err != nil {
+	a.checkResponse(c, resp)
+	a.recordHolds(c, resp)
+	a.chain.responses = append(a.chain.responses, resp)
+	if err := errors.Join(changefeed.CheckRows(resp), a.all.Add(resp), a.chain.contents.Add(resp)); err != nil {
 		w.failf("the archiver refuses the answer of member %d: %v", c.r.m.id, err)
 	}
 	if !resp.More {
-		a.checkMoment(c)
+		a.checkRecoveryPoint(c)
 	}
 	return resp.More
 }
 
 // mayWaitForArchiver reports whether the run has an archiver and the group has a compaction that is not
 // finished.
-func (g *groupHost) mayWaitForArchiver() bool {
+func (g *groupDriver) mayWaitForArchiver() bool {
 	if g.r.w.archiver == nil {
 		return false
 	}
@@ -228,14 +228,14 @@ func (g *groupHost) mayWaitForArchiver() bool {
 }
 
 // stepLater schedules the next apply step after a delay. Compaction holds expire by the synctest clock.
-func (g *groupHost) stepLater() {
-	if g.stepsLater {
+func (g *groupDriver) stepLater() {
+	if g.stepScheduled {
 		return
 	}
-	g.stepsLater = true
-	g.r.after(keptPause, func() {
-		g.stepsLater = false
-		g.r.w.setTime()
-		g.wake(applyOwner)
+	g.stepScheduled = true
+	g.r.after(heldCompactionPause, func() {
+		g.stepScheduled = false
+		g.r.w.syncClock()
+		g.wake(applyLoop)
 	})
 }

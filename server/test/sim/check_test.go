@@ -14,43 +14,43 @@ import (
 
 const (
 	// recoveryTimeout is how long the cluster may take to recover after the last fault.
-	healTime = 90 * second
+	recoveryTimeout = 90 * second
 	// porcupineTimeout limits Porcupine's search. Histories that exceed it are counted as undecided.
-	checkTime = 3 * time.Second
+	porcupineTimeout = 3 * time.Second
 )
 
 // heal stops all faults and all load. It then reads each key on each member, and waits until the cluster has
 // settled.
 func (w *world) heal() {
 	w.tracef("all faults are over")
-	w.calm = true
+	w.healing = true
 	clear(w.net.broken)
-	w.mend()
+	w.healPartitions()
 	for _, m := range w.members {
 		m.pausedUntil = 0
-		m.room = noLimit
+		m.freeBytes = noLimit
 		m.clock.set(w.now, 0, m.clock.drift)
 		m.disk.FailSync(-1)
 		m.disk.CrashAfter(-1)
 		if m.process != nil {
-			m.process.fs.killIn = -1
+			m.process.fs.opsUntilKill = -1
 			for _, g := range m.process.groups {
-				g.idleUntil = 0
+				g.applyStalledUntil = 0
 			}
 		}
 		m.stalledUntil, m.hangsUntil = 0, 0
 		m.start()
 	}
 	w.runUntil(w.now+2*requestTimeout, nil)
-	for deadline := w.now + healTime; w.leader() == nil && w.now < deadline; {
+	for deadline := w.now + recoveryTimeout; w.leader() == nil && w.now < deadline; {
 		w.runUntil(w.now+second, nil)
 	}
 	w.runUntil(w.now+second, nil) // Let the leader apply its log.
 	for _, m := range w.members {
 		if r := m.process; r != nil && !w.isMember(m.id) && r.first.applied() == 0 {
 			w.tracef("%d ends, since its addition was lost", m.id)
-			r.end()
-			m.gone = true
+			r.terminate()
+			m.stayDown = true
 		}
 	}
 	for _, m := range w.members {
@@ -58,15 +58,15 @@ func (w *world) heal() {
 			continue
 		}
 		for k := range w.p.keys {
-			w.call(m.process, &op{in: w.truth.first, kind: opGet, reads: []int{k}})
+			w.submit(m.process, &op{keyspace: w.oracle.defaultKeyspace, kind: opGet, reads: []int{k}})
 		}
-		for _, in := range w.truth.current {
-			w.call(m.process, &op{in: in, kind: opGet, reads: []int{0}})
+		for _, in := range w.oracle.current {
+			w.submit(m.process, &op{keyspace: in, kind: opGet, reads: []int{0}})
 		}
 	}
 	w.settle()
-	if w.p.fillLog {
-		w.fillLog()
+	if w.p.checkWALReclaim {
+		w.checkWALReclaim()
 		w.settle()
 	}
 }
@@ -74,10 +74,10 @@ func (w *world) heal() {
 // settle waits until the cluster has nothing left to do.
 func (w *world) settle() {
 	var reason string
-	for deadline := w.now + healTime; w.now < deadline; {
+	for deadline := w.now + recoveryTimeout; w.now < deadline; {
 		w.runUntil(w.now+500*millisecond, nil)
 		w.replaceLost()
-		if reason = w.unsettled(); reason == "" {
+		if reason = w.pendingWork(); reason == "" {
 			return
 		}
 	}
@@ -85,15 +85,15 @@ func (w *world) settle() {
 }
 
 func (w *world) isMember(id uint64) bool {
-	return isIn(w.truth.first.group.conf, id)
+	return confHasMember(w.oracle.defaultKeyspace.group.conf, id)
 }
 
-func isIn(c state.ConfState, id uint64) bool {
+func confHasMember(c state.ConfState, id uint64) bool {
 	return slices.Contains(c.Voters, id) || slices.Contains(c.Learners, id)
 }
 
 // pendingWork describes what the cluster still has to do, or returns "" if it has settled.
-func (w *world) unsettled() string {
+func (w *world) pendingWork() string {
 	if w.clients.pending > 0 {
 		return fmt.Sprintf("%d operations wait", w.clients.pending)
 	}
@@ -104,8 +104,8 @@ func (w *world) unsettled() string {
 		if m.process == nil {
 			return fmt.Sprintf("member %d is down", m.id)
 		}
-		for _, t := range w.truth.groups {
-			if reason := m.process.unsettledIn(t); reason != "" {
+		for _, t := range w.oracle.groups {
+			if reason := m.process.pendingWorkIn(t); reason != "" {
 				return reason
 			}
 		}
@@ -113,12 +113,12 @@ func (w *world) unsettled() string {
 			return fmt.Sprintf("the disk of member %d has %d tasks", m.id, n)
 		}
 	}
-	return w.unfollowed()
+	return w.pendingGroupSync()
 }
 
 // pendingWorkIn is like world.pendingWork, for one member of one group.
-func (r *process) unsettledIn(t *groupTruth) string {
-	g := r.in(t.id)
+func (r *process) pendingWorkIn(t *groupOracle) string {
+	g := r.group(t.id)
 	if g == nil {
 		return fmt.Sprintf("member %d does not have group %d", r.m.id, t.id)
 	}
@@ -126,9 +126,9 @@ func (r *process) unsettledIn(t *groupTruth) string {
 		return fmt.Sprintf("member %s is at index %d of %d", g, applied, t.index)
 	}
 	m := g.machine()
-	for p, s := range t.on(m) {
+	for p, s := range t.usableOn(m) {
 		if s.Leases().Len() > 0 {
-			return fmt.Sprintf("member %s holds the leases %v%s", g, s.Leases().List(), p.in)
+			return fmt.Sprintf("member %s holds the leases %v%s", g, s.Leases().List(), p.keyspace)
 		}
 	}
 	if more, err := m.Step(1, nil); more || err != nil {
@@ -141,9 +141,9 @@ func (r *process) unsettledIn(t *groupTruth) string {
 func (w *world) check() {
 	w.checkMembers()
 	w.checkAcknowledged()
-	for _, x := range w.watches {
+	for _, x := range w.watchers {
 		x.collect(noLimit)
-		if !x.in.usable() {
+		if !x.keyspace.usable() {
 			continue
 		}
 		for _, m := range w.members {
@@ -151,8 +151,8 @@ func (w *world) check() {
 				x.drain(m.process)
 			}
 		}
-		if x.next != x.in.rev+1 && x.in.rev > 1 {
-			w.failf("watcher of %q%s ends at revision %d of %d", x.prefix, x.in, x.next, x.in.rev)
+		if x.nextRev != x.keyspace.rev+1 && x.keyspace.rev > 1 {
+			w.failf("watcher of %q%s ends at revision %d of %d", x.prefix, x.keyspace, x.nextRev, x.keyspace.rev)
 		}
 	}
 }
@@ -160,8 +160,8 @@ func (w *world) check() {
 // checkHistories checks the histories of all keyspaces. It runs outside the synctest bubble, whose clock
 // would not advance during Porcupine's search.
 func (w *world) checkHistories() {
-	for _, id := range slices.Sorted(maps.Keys(w.truth.keyspaces)) {
-		w.checkHistory(w.truth.keyspaces[id])
+	for _, id := range slices.Sorted(maps.Keys(w.oracle.keyspaces)) {
+		w.checkHistory(w.oracle.keyspaces[id])
 	}
 }
 
@@ -176,7 +176,7 @@ func (w *world) checkMembers() {
 		hash := w.hashOf(m)
 		w.tracef("%d ends with hash %x", m.id, hash)
 		for _, g := range m.process.groups {
-			g.truth.compare(g, g.truth.index)
+			g.oracle.compare(g, g.oracle.index)
 			w.checkRevoked(g)
 			g.checkPurged()
 		}
@@ -193,8 +193,8 @@ func (w *world) checkMembers() {
 func (w *world) hashOf(m *member) uint64 {
 	all := fnv.New64a()
 	for _, g := range m.process.groups {
-		for p, s := range g.truth.on(g.machine()) {
-			k := p.in
+		for p, s := range g.oracle.usableOn(g.machine()) {
+			k := p.keyspace
 			hash, err := s.Hash()
 			if err != nil {
 				w.failf("member %s: hash%s: %v", g, k, err)
@@ -210,7 +210,7 @@ func (w *world) hashOf(m *member) uint64 {
 }
 
 // checkContents checks all keys of a keyspace on a member that is up to date.
-func (k *keyspace) checkContents(g *groupHost, s *state.Keyspace) {
+func (k *keyspace) checkContents(g *groupDriver, s *state.Keyspace) {
 	all, err := s.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
 	if err != nil {
 		g.r.w.failf("member %s: read all keys%s: %v", g, k, err)
@@ -220,7 +220,7 @@ func (k *keyspace) checkContents(g *groupHost, s *state.Keyspace) {
 		got[string(kv.Key)] = string(kv.Value)
 	}
 	for key := range k.versions {
-		if want := k.at(key, k.rev); got[key] != want {
+		if want := k.valueAt(key, k.rev); got[key] != want {
 			g.r.w.failf("member %s ends with %s = %q%s, want %q", g, key, got[key], k, want)
 		}
 	}
@@ -228,12 +228,12 @@ func (k *keyspace) checkContents(g *groupHost, s *state.Keyspace) {
 
 // checkAcknowledged checks that all members have applied every acknowledged write.
 func (w *world) checkAcknowledged() {
-	for _, k := range w.truth.keyspaces {
+	for _, k := range w.oracle.keyspaces {
 		for _, o := range k.history {
-			if !o.known || o.reading() || o.index == 0 { // The driver does not report the index after a move.
+			if !o.outcomeKnown || o.isReadOnly() || o.index == 0 { // The driver does not report the index after a move.
 				continue
 			}
-			if e, ok := o.at.group.entries[o.index]; !ok || e.term != o.term || o.index > o.at.group.index {
+			if e, ok := o.placement.group.entries[o.index]; !ok || e.term != o.term || o.index > o.placement.group.index {
 				w.failf("%s was acknowledged at index %d of term %d, which holds term %d", o, o.index, o.term, e.term)
 			}
 		}
@@ -241,9 +241,9 @@ func (w *world) checkAcknowledged() {
 }
 
 // checkRevoked checks that a member has no lease whose revocation was acknowledged.
-func (w *world) checkRevoked(g *groupHost) {
-	for p, s := range g.truth.on(g.machine()) {
-		k := p.in
+func (w *world) checkRevoked(g *groupDriver) {
+	for p, s := range g.oracle.usableOn(g.machine()) {
+		k := p.keyspace
 		for id, h := range p.leases.known {
 			if _, there := s.Leases().Lookup(id); h.revoked && there {
 				w.failf("member %s: lease %x%s was revoked and goes on", g, id, k)

@@ -33,62 +33,62 @@ type clients struct {
 }
 
 // observedValue is a value and the revision that wrote it. The revision is 0 if it is unknown.
-type guess struct {
+type observedValue struct {
 	value string
 	rev   int64
 }
 
-func (w *world) beginClients() {
+func (w *world) startClients() {
 	for i := range w.p.clients {
 		c := &client{id: i, rng: rand.New(rand.NewPCG(w.seed, uint64(1000+i)))}
-		w.after(w.about(w.p.pause), func() { w.act(c) })
+		w.after(w.jitter(w.p.pause), func() { w.runNextOp(c) })
 	}
 }
 
 // runNextOp issues a client's next operation.
-func (w *world) act(c *client) {
-	if w.calm {
+func (w *world) runNextOp(c *client) {
+	if w.healing {
 		return
 	}
 	c.count++
 	n, pause := c.rng.IntN(100), int64(c.rng.ExpFloat64()*float64(w.p.pause))
-	again := func(*op) { w.after(min(pause, 20*w.p.pause), func() { w.act(c) }) }
-	o := w.newOp(n, w.anyKeyspace(c.rng), c.rng)
-	o.then = again
+	again := func(*op) { w.after(min(pause, 20*w.p.pause), func() { w.runNextOp(c) }) }
+	o := w.newOp(n, w.randomKeyspace(c.rng), c.rng)
+	o.onDone = again
 	if c.rng.IntN(20) == 0 {
-		o.limit = 1 + c.rng.Int64N(second) // This client times out early.
+		o.timeout = 1 + c.rng.Int64N(second) // This client times out early.
 	}
-	r := w.anyProcess()
-	if r == nil || w.left(c.id, c.count) {
+	r := w.randomProcess()
+	if r == nil || w.shouldOmit(c.id, c.count) {
 		again(nil)
 		return
 	}
 	if n == 0 {
-		w.peek(r)
+		w.serializableRead(r)
 		again(nil)
 		return
 	}
-	w.call(r, o)
+	w.submit(r, o)
 }
 
 // newOp returns a random operation in a keyspace.
 func (w *world) newOp(n int, in *keyspace, rng *rand.Rand) *op {
 	key, other := rng.IntN(w.p.keys), rng.IntN(w.p.keys)
-	g := in.guesses[key]
+	g := in.lastObserved[key]
 	switch {
 	case n < 30:
-		return &op{in: in, kind: opPut, writes: []pair{{key, w.freshValue()}}}
+		return &op{keyspace: in, kind: opPut, writes: []pair{{key, w.freshValue()}}}
 	case n < 38:
-		return &op{in: in, kind: opDelete, writes: []pair{{key, ""}}}
+		return &op{keyspace: in, kind: opDelete, writes: []pair{{key, ""}}}
 	case n < 50:
-		return &op{in: in, kind: opSwap, compares: []compare{{key: key, guess: g}}, writes: []pair{{key, w.freshValue()}}, reads: []int{key}}
+		return &op{keyspace: in, kind: opSwap, compares: []compare{{key: key, want: g}}, writes: []pair{{key, w.freshValue()}}, reads: []int{key}}
 	case n < 75 || !w.p.txns:
-		return &op{in: in, kind: opGet, reads: []int{key}}
+		return &op{keyspace: in, kind: opGet, reads: []int{key}}
 	case n < 90:
-		o := &op{in: in, kind: opTxn, nested: rng.IntN(5) == 0, reads: w.allKeys()}
-		o.compares = []compare{{key: key, guess: g, target: rng.IntN(3)}}
+		o := &op{keyspace: in, kind: opTxn, nested: rng.IntN(5) == 0, reads: w.allKeys()}
+		o.compares = []compare{{key: key, want: g, target: rng.IntN(3)}}
 		if rng.IntN(3) == 0 && other != key {
-			o.compares = append(o.compares, compare{key: other, guess: in.guesses[other]})
+			o.compares = append(o.compares, compare{key: other, want: in.lastObserved[other]})
 		}
 		o.writes = []pair{{other, w.freshValue()}}
 		if key != other {
@@ -96,7 +96,7 @@ func (w *world) newOp(n int, in *keyspace, rng *rand.Rand) *op {
 		}
 		return o
 	}
-	return &op{in: in, kind: opRange, reads: w.allKeys()}
+	return &op{keyspace: in, kind: opRange, reads: w.allKeys()}
 }
 
 func (w *world) allKeys() (all []int) {
@@ -113,19 +113,19 @@ func (w *world) freshValue() string {
 
 // serializableRead reads the newest or an earlier revision on a member. The result must be correct for that
 // revision, and the member's newest revision must not be lower than in any earlier response.
-func (w *world) peek(r *process) {
-	k := w.anyKeyspace(w.rng)
-	if !r.answers(k) {
+func (w *world) serializableRead(r *process) {
+	k := w.randomKeyspace(w.rng)
+	if !r.canServe(k) {
 		return // Package rpc would reject the read.
 	}
-	m := r.seen(k)
+	m := r.clientView(k)
 	if m == nil {
 		return
 	}
-	if now := m.KV().Rev(); now < r.m.answeredRev[k.id] {
-		w.failf("member %d answers from revision %d%s, but has answered from %d before", r.m.id, now, k, r.m.answeredRev[k.id])
+	if now := m.KV().Rev(); now < r.m.servedRev[k.id] {
+		w.failf("member %d answers from revision %d%s, but has answered from %d before", r.m.id, now, k, r.m.servedRev[k.id])
 	}
-	r.m.answeredRev[k.id] = m.KV().Rev()
+	r.m.servedRev[k.id] = m.KV().Rev()
 	rev := max(0, m.KV().Rev()-w.rng.Int64N(10))
 	resp, err := m.Range(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Revision: rev, Serializable: true})
 	if errors.Is(err, mvcc.ErrCompacted) && rev < m.KV().CompactRev() {
@@ -138,16 +138,16 @@ func (w *world) peek(r *process) {
 		rev = resp.Header.Revision
 	}
 	var got kvs
-	r.fill(&got, resp)
+	r.readKVs(&got, resp)
 	for i := range w.p.keys {
-		if want := k.at(keyName(i), rev); got[i].value != want {
+		if want := k.valueAt(keyName(i), rev); got[i].value != want {
 			w.failf("member %d has %s = %q at revision %d%s, which is %q there", r.m.id, keyName(i), got[i].value, rev, k, want)
 		}
 	}
 }
 
 // randomProcess returns the process of a random running member, or nil if all members are down.
-func (w *world) anyProcess() *process {
+func (w *world) randomProcess() *process {
 	var up []*process
 	for _, m := range w.members {
 		if m.process != nil {
@@ -162,45 +162,45 @@ func (w *world) anyProcess() *process {
 
 // submit submits an operation to a member. For a keyspace in an additional group, the member may first have
 // to wait until it knows the keyspace, as in package rpc.
-func (w *world) call(r *process, o *op) {
-	if r.seen(o.in) != nil {
-		w.callIn(r, o)
+func (w *world) submit(r *process, o *op) {
+	if r.clientView(o.keyspace) != nil {
+		w.submitToDriver(r, o)
 		return
 	}
-	known, asked := o.in.home.opened != never, w.stamp()
-	r.request("find "+o.in.name, func(ctx context.Context) error { return r.all.AwaitKeyspace(ctx, o.in.name) }, func(err error) {
+	known, asked := o.keyspace.inCatalog.opened != never, w.nextTimestamp()
+	r.request("find "+o.keyspace.name, func(ctx context.Context) error { return r.all.AwaitKeyspace(ctx, o.keyspace.name) }, func(err error) {
 		switch {
 		case err != nil:
-		case r.seen(o.in) != nil:
-			w.callIn(r, o)
+		case r.clientView(o.keyspace) != nil:
+			w.submitToDriver(r, o)
 			return
-		case known && !o.in.wasMissing(asked):
-			w.failf("member %d does not know the keyspace%s after it has waited for it", r.m.id, o.in)
+		case known && !o.keyspace.mayHaveBeenMissing(asked):
+			w.failf("member %d does not know the keyspace%s after it has waited for it", r.m.id, o.keyspace)
 		}
-		if o.refused = true; o.then != nil {
-			o.then(o)
+		if o.rejected = true; o.onDone != nil {
+			o.onDone(o)
 		}
 	})
 }
 
 // submitToDriver submits an operation to the driver of its keyspace's group.
-func (w *world) callIn(r *process, o *op) {
-	if o.at = o.in.place; o.in != w.truth.first {
-		o.host = r.hostFor(o.in)
-		o.at = w.truth.places[o.host.Keyspace().ID()]
+func (w *world) submitToDriver(r *process, o *op) {
+	if o.placement = o.keyspace.placement; o.keyspace != w.oracle.defaultKeyspace {
+		o.handle = r.handleFor(o.keyspace)
+		o.placement = w.oracle.placements[o.handle.Keyspace().ID()]
 	}
-	g := r.in(o.at.group.id)
-	o.process, o.floorIndex, o.call = r, o.at.group.ackedIndex, w.stamp()
-	o.floor, o.floorTerm = o.in.acked()
+	g := r.group(o.placement.group.id)
+	o.process, o.minIndex, o.call = r, o.placement.group.ackedIndex, w.nextTimestamp()
+	o.minRev, o.minTerm = o.keyspace.acked()
 	w.clients.pending++
 	w.tracef("%d is asked: %s", r.m.id, o)
-	if o.reading() {
+	if o.isReadOnly() {
 		done, err := g.replica.Reads.Add()
 		if err != nil {
 			w.failf("read: %v", err)
 		}
-		if o.read = done; w.planted == plantStaleRead {
-			o.read = answered()
+		if o.read = done; w.bug == bugStaleRead {
+			o.read = skippedReadIndex()
 		}
 	} else {
 		o.proposed = o.command(w)
@@ -211,20 +211,20 @@ func (w *world) callIn(r *process, o *op) {
 		o.waiter = waiter
 	}
 	r.ops = append(r.ops, o)
-	g.wake(raftOwner)
-	w.after(cmp.Or(o.limit, requestTimeout), func() {
+	g.wake(raftLoop)
+	w.after(cmp.Or(o.timeout, requestTimeout), func() {
 		if !o.ended {
-			o.gaveUp = w.now
+			o.timedOutAt = w.now
 			if o.waiter != nil {
 				g.replica.Proposals.Abandon(o.waiter)
 			}
-			w.end(o)
+			w.finishOp(o)
 		}
 	})
 }
 
 // skippedReadIndex returns a ReadIndex result that succeeds without contacting any member.
-func answered() <-chan error {
+func skippedReadIndex() <-chan error {
 	c := make(chan error, 1)
 	c <- nil
 	return c

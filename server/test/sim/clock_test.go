@@ -6,7 +6,7 @@ import "time"
 // not affect it.
 type clock struct {
 	// At the simulated time since, the clock read value and started to run at rate.
-	since, shown int64
+	since, value int64
 	rate         float64
 	// jumpedBack is the sum of all backward jumps.
 	jumpedBack int64
@@ -15,7 +15,7 @@ type clock struct {
 }
 
 func (w *world) newClock() clock {
-	c := clock{since: w.now, shown: w.between(0, 1000*second), drift: 1}
+	c := clock{since: w.now, value: w.between(0, 1000*second), drift: 1}
 	if w.p.drift > 0 {
 		c.drift = 1 + w.p.drift*(2*w.rng.Float64()-1)
 	}
@@ -23,15 +23,15 @@ func (w *world) newClock() clock {
 	return c
 }
 
-func (c *clock) at(now int64) int64 { return c.shown + int64(float64(now-c.since)*c.rate) }
+func (c *clock) at(now int64) int64 { return c.value + int64(float64(now-c.since)*c.rate) }
 
 // elapsed returns the clock's reading without its backward jumps. Two readings of the clock differ by at most
 // the difference in elapsed, so it bounds the time that a process can believe has passed.
-func (c *clock) ran(now int64) int64 { return c.at(now) + c.jumpedBack }
+func (c *clock) elapsed(now int64) int64 { return c.at(now) + c.jumpedBack }
 
 // set makes the clock jump, and changes its rate.
 func (c *clock) set(now, jump int64, rate float64) {
-	c.since, c.shown, c.rate = now, c.at(now)+jump, rate
+	c.since, c.value, c.rate = now, c.at(now)+jump, rate
 	c.jumpedBack += max(-jump, 0)
 }
 
@@ -41,7 +41,7 @@ func (m *member) time() time.Time {
 }
 
 // tickInterval returns the duration of one of the member's ticks in simulated time.
-func (m *member) untilTick() int64 {
+func (m *member) tickInterval() int64 {
 	if m.clock.rate <= 0 {
 		return m.w.p.tick // The clock is frozen; check again later.
 	}
@@ -49,19 +49,19 @@ func (m *member) untilTick() int64 {
 }
 
 // clockReadings maps each member ID to clock.elapsed at one instant.
-type clocks map[uint64]int64
+type clockReadings map[uint64]int64
 
-func (w *world) readClocks() clocks {
-	c := clocks{}
+func (w *world) readClocks() clockReadings {
+	c := clockReadings{}
 	for _, m := range w.members {
-		c[m.id] = m.clock.ran(w.now)
+		c[m.id] = m.clock.elapsed(w.now)
 	}
 	return c
 }
 
 // jumpClock moves a member's clock forward or backward.
-func jump(w *world, r *process) {
-	by := w.about(2 * second)
+func jumpClock(w *world, r *process) {
+	by := w.jitter(2 * second)
 	if w.chance(0.5) {
 		by = -by
 	}
@@ -70,8 +70,8 @@ func jump(w *world, r *process) {
 }
 
 // freezeClock stops a member's clock for a while.
-func standStill(w *world, r *process) {
+func freezeClock(w *world, r *process) {
 	m := r.m
 	m.clock.set(w.now, 0, 0)
-	w.after(w.about(2*second), func() { m.clock.set(w.now, 0, m.clock.drift) })
+	w.after(w.jitter(2*second), func() { m.clock.set(w.now, 0, m.clock.drift) })
 }

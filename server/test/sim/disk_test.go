@@ -18,7 +18,7 @@ const noLimit = math.MaxInt
 var errKilled = errors.New("sim: killed")
 
 // isInjectedError reports whether the simulator caused err.
-func injected(err error) bool {
+func isInjectedError(err error) bool {
 	for _, made := range []error{errKilled, memdisk.ErrCrashed, memdisk.ErrSync, syscall.ENOSPC} {
 		if errors.Is(err, made) {
 			return true
@@ -37,9 +37,9 @@ type processFS struct {
 	task *task
 	// opsUntilKill is how many operations succeed before the process is killed. If negative, the process is
 	// not killed.
-	killIn int
+	opsUntilKill int
 	// deadErr is set once the process is killed or its machine loses power. All operations then return it.
-	dead error
+	deadErr error
 	// fault is the last injected error that was returned to the process.
 	fault error
 	// files has all files that the process has opened.
@@ -48,66 +48,66 @@ type processFS struct {
 
 // beforeWrite is called before each operation that modifies the disk. It suspends the task for the duration
 // of the operation.
-func (p *processFS) change(takes int64) error {
-	if p.dead != nil {
-		return p.dead
+func (p *processFS) beforeWrite(latency int64) error {
+	if p.deadErr != nil {
+		return p.deadErr
 	}
-	if err := p.r.suspend(p.m.diskTime(takes)); err != nil {
+	if err := p.r.suspend(p.m.diskLatency(latency)); err != nil {
 		return err
 	}
-	if p.dead != nil {
-		return p.dead
+	if p.deadErr != nil {
+		return p.deadErr
 	}
-	if p.killIn == 0 {
-		p.dead, p.fault = errKilled, errKilled
-		return p.dead
+	if p.opsUntilKill == 0 {
+		p.deadErr, p.fault = errKilled, errKilled
+		return p.deadErr
 	}
-	if p.killIn > 0 {
-		p.killIn--
+	if p.opsUntilKill > 0 {
+		p.opsUntilKill--
 	}
 	return nil
 }
 
 // diskLatency returns the duration of an operation, given its duration on a healthy disk.
-func (m *member) diskTime(takes int64) int64 {
+func (m *member) diskLatency(latency int64) int64 {
 	w := m.w
-	takes = max(takes, m.hangsUntil-w.now)
-	if w.calm {
-		return takes
+	latency = max(latency, m.hangsUntil-w.now)
+	if w.healing {
+		return latency
 	}
 	if w.now < m.slowUntil {
-		takes += w.about(100 * millisecond)
+		latency += w.jitter(100 * millisecond)
 	}
-	return max(takes, m.stalledUntil-w.now)
+	return max(latency, m.stalledUntil-w.now)
 }
 
-func (p *processFS) quick() int64 { return p.w.between(2, 20) }
+func (p *processFS) shortLatency() int64 { return p.w.between(2, 20) }
 
-func (p *processFS) note(err error) error {
+func (p *processFS) recordError(err error) error {
 	if errors.Is(err, memdisk.ErrCrashed) {
-		p.dead = err
+		p.deadErr = err
 	}
-	if err != nil && injected(err) {
+	if err != nil && isInjectedError(err) {
 		p.fault = err
 	}
 	return err
 }
 
 func (p *processFS) Create(name string) (disk.File, error) {
-	if err := p.change(p.quick()); err != nil {
+	if err := p.beforeWrite(p.shortLatency()); err != nil {
 		return nil, err
 	}
 	f, err := p.FS.Create(name)
-	return p.file(f, name), p.note(err)
+	return p.file(f, name), p.recordError(err)
 }
 
 func (p *processFS) Open(name string) (disk.File, error) {
-	if p.dead != nil {
-		return nil, p.dead
+	if p.deadErr != nil {
+		return nil, p.deadErr
 	}
 	f, err := p.FS.Open(name)
 	if err != nil {
-		return nil, p.note(err)
+		return nil, p.recordError(err)
 	}
 	return p.file(f, name), nil
 }
@@ -118,19 +118,19 @@ func (p *processFS) file(f disk.File, name string) disk.File {
 	return opened
 }
 
-func (p *processFS) changing(takes int64, do func() error) error {
-	if err := p.change(takes); err != nil {
+func (p *processFS) write(latency int64, do func() error) error {
+	if err := p.beforeWrite(latency); err != nil {
 		return err
 	}
-	return p.note(do())
+	return p.recordError(do())
 }
 
 func (p *processFS) MkdirAll(dir string) error {
-	return p.changing(p.quick(), func() error { return p.FS.MkdirAll(dir) })
+	return p.write(p.shortLatency(), func() error { return p.FS.MkdirAll(dir) })
 }
 
 func (p *processFS) Rename(oldName, newName string) error {
-	return p.changing(p.quick(), func() error {
+	return p.write(p.shortLatency(), func() error {
 		err := p.FS.Rename(oldName, newName)
 		if err != nil {
 			return err
@@ -149,15 +149,15 @@ func (p *processFS) Rename(oldName, newName string) error {
 }
 
 func (p *processFS) Remove(name string) error {
-	return p.changing(p.quick(), func() error { return p.FS.Remove(name) })
+	return p.write(p.shortLatency(), func() error { return p.FS.Remove(name) })
 }
 
 func (p *processFS) RemoveAll(name string) error {
-	return p.changing(p.quick(), func() error { return p.FS.RemoveAll(name) })
+	return p.write(p.shortLatency(), func() error { return p.FS.RemoveAll(name) })
 }
 
 func (p *processFS) SyncDir(dir string) error {
-	return p.changing(p.w.about(p.w.p.sync), func() error { return p.FS.SyncDir(dir) })
+	return p.write(p.w.jitter(p.w.p.sync), func() error { return p.FS.SyncDir(dir) })
 }
 
 // extent is a byte range of a file.
@@ -166,7 +166,7 @@ type extent struct {
 	from, to int64
 }
 
-func (e extent) holds(name string, at int64) bool {
+func (e extent) contains(name string, at int64) bool {
 	return e.name == name && at >= e.from && at < e.to
 }
 
@@ -179,27 +179,27 @@ type processFile struct {
 }
 
 func (f *processFile) ReadAt(b []byte, at int64) (int, error) {
-	if f.fs.dead != nil {
-		return 0, f.fs.dead
+	if f.fs.deadErr != nil {
+		return 0, f.fs.deadErr
 	}
 	n, err := f.File.ReadAt(b, at)
-	return n, f.fs.note(err)
+	return n, f.fs.recordError(err)
 }
 
 // WriteAt performs a partial write if the process is killed during the call.
 func (f *processFile) WriteAt(b []byte, at int64) (int, error) {
-	alive := f.fs.dead == nil
-	if err := f.fs.change(f.fs.quick()); err != nil {
+	alive := f.fs.deadErr == nil
+	if err := f.fs.beforeWrite(f.fs.shortLatency()); err != nil {
 		if alive {
 			_, _ = f.File.WriteAt(b[:f.fs.w.rng.IntN(len(b)+1)], at)
 		}
 		return 0, err
 	}
 	m := f.fs.m
-	fits := min(len(b), m.room)
+	fits := min(len(b), m.freeBytes)
 	n, err := f.File.WriteAt(b[:fits], at)
-	if m.room != noLimit {
-		m.room -= n
+	if m.freeBytes != noLimit {
+		m.freeBytes -= n
 	}
 	if f.isLog {
 		m.lastWrite = extent{f.name, at, at + int64(len(b))}
@@ -207,22 +207,22 @@ func (f *processFile) WriteAt(b []byte, at int64) (int, error) {
 	if err == nil && fits < len(b) {
 		err = syscall.ENOSPC
 	}
-	return n, f.fs.note(err)
+	return n, f.fs.recordError(err)
 }
 
 func (f *processFile) Truncate(sizeBytes int64) error {
-	return f.fs.changing(f.fs.quick(), func() error { return f.File.Truncate(sizeBytes) })
+	return f.fs.write(f.fs.shortLatency(), func() error { return f.File.Truncate(sizeBytes) })
 }
 
 func (f *processFile) Sync() error {
 	written := f.fs.m.lastWrite
-	takes := f.fs.w.about(f.fs.w.p.sync)
+	latency := f.fs.w.jitter(f.fs.w.p.sync)
 	var err error
-	switch planted := f.fs.w.planted; {
-	case f.isLog && planted == plantNoSync, strings.HasPrefix(f.name, engineDir) && planted == plantNoDumpSync:
-		err = f.fs.change(takes)
+	switch planted := f.fs.w.bug; {
+	case f.isLog && planted == bugNoSync, strings.HasPrefix(f.name, engineDir) && planted == bugNoEngineSync:
+		err = f.fs.beforeWrite(latency)
 	default:
-		err = f.fs.changing(takes, f.File.Sync)
+		err = f.fs.write(latency, f.File.Sync)
 	}
 	if f.isLog && err == nil { // Until the sync succeeds, the previous write remains the last synced one.
 		f.fs.m.lastSynced = written

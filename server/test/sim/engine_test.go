@@ -11,7 +11,7 @@ import (
 // as its effects.
 type checkedEngine struct {
 	engine.Engine
-	g     *groupHost
+	g     *groupDriver
 	inUse bool
 	// applied is the index of the newest batch. revs has the key of each keyspace's newest revision row, by
 	// keyspace prefix.
@@ -24,7 +24,7 @@ type checkedEngine struct {
 // checkedOpener opens engines as checkedEngines.
 type checkedOpener struct {
 	engine.Opener
-	g *groupHost
+	g *groupDriver
 }
 
 func (o checkedOpener) Open(dir string) (engine.Engine, error) {
@@ -37,7 +37,7 @@ func (o checkedOpener) Open(dir string) (engine.Engine, error) {
 
 // enableChecks starts checking batches. It is called once the engine is populated and a state machine uses
 // it.
-func (e *checkedEngine) use() {
+func (e *checkedEngine) enableChecks() {
 	e.inUse = true
 	if v, ok, err := e.Get(engine.Meta, e.g.appliedKey()); ok && err == nil {
 		e.applied = binary.BigEndian.Uint64(v[1:]) // Skip the version byte.
@@ -45,7 +45,7 @@ func (e *checkedEngine) use() {
 }
 
 // appliedKey returns the key under which package state stores the applied index.
-func (g *groupHost) appliedKey() []byte { return g.id.Prefix().Key([]byte("state/applied")) }
+func (g *groupDriver) appliedKey() []byte { return g.id.Prefix().Key([]byte("state/applied")) }
 
 func (e *checkedEngine) Apply(b *engine.Batch) error {
 	if !e.inUse {
@@ -65,7 +65,7 @@ func (e *checkedEngine) Apply(b *engine.Batch) error {
 	}); err != nil {
 		return err
 	}
-	if w.planted == plantSplitBatch {
+	if w.bug == bugSplitBatch {
 		return e.Engine.Apply(e.split(b))
 	}
 	switch {
@@ -92,7 +92,7 @@ func (e *checkedEngine) Flush() error {
 	if !e.inUse {
 		return e.Engine.Flush()
 	}
-	if e.g.r.w.planted == plantNoFlush {
+	if e.g.r.w.bug == bugNoFlush {
 		return nil
 	}
 	applied := e.applied

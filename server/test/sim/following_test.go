@@ -11,20 +11,20 @@ import (
 
 // pendingGroupSync describes what an additional group still has to adopt from the first group, or returns "".
 // All members must have applied the newest index of each group.
-func (w *world) unfollowed() string {
+func (w *world) pendingGroupSync() string {
 	for _, m := range w.members {
 		if !w.isMember(m.id) {
 			continue
 		}
-		if reason := m.process.unfinished(); reason != "" {
+		if reason := m.process.unfinishedKeyspace(); reason != "" {
 			return reason
 		}
 	}
-	if len(w.truth.groups) == 1 {
+	if len(w.oracle.groups) == 1 {
 		return ""
 	}
-	first := w.truth.groups[0]
-	for _, t := range w.truth.groups[1:] {
+	first := w.oracle.groups[0]
+	for _, t := range w.oracle.groups[1:] {
 		if !slices.Equal(t.conf.Voters, first.conf.Voters) || !slices.Equal(t.conf.Learners, first.conf.Learners) {
 			return fmt.Sprintf("group %d has the members %+v, and the first group %+v", t.id, t.conf, first.conf)
 		}
@@ -33,15 +33,15 @@ func (w *world) unfollowed() string {
 		if !w.isMember(m.id) {
 			continue
 		}
-		if reason := m.process.unplaced(); reason != "" {
+		if reason := m.process.misplacedKeyspace(); reason != "" {
 			return reason
 		}
 	}
-	return w.unspread()
+	return w.leaderImbalance()
 }
 
 // unfinishedKeyspace describes a leftover of a move, a restore or an import, or returns "".
-func (r *process) unfinished() string {
+func (r *process) unfinishedKeyspace() string {
 	for _, g := range r.groups {
 		for _, k := range g.machine().Keyspaces() {
 			if i := k.Info(); i.Replaces != 0 || i.FrozenFor != 0 || i.Importing {
@@ -54,7 +54,7 @@ func (r *process) unfinished() string {
 
 // misplacedKeyspace describes a keyspace that is not in the group that the catalog names, or a member that is
 // still being removed. It returns "" if there is neither.
-func (r *process) unplaced() string {
+func (r *process) misplacedKeyspace() string {
 	home := r.first.machine()
 	if ids := home.Leaving(); len(ids) > 0 {
 		return fmt.Sprintf("the members %v are leaving", ids)
@@ -82,17 +82,17 @@ func (r *process) unplaced() string {
 }
 
 // leaderImbalance describes a member that leads too many groups, or returns "".
-func (w *world) unspread() string {
+func (w *world) leaderImbalance() string {
 	led := map[uint64]int{}
-	for _, t := range w.truth.groups {
+	for _, t := range w.oracle.groups {
 		g := w.leaderOf(t.id)
 		if g == nil {
 			return fmt.Sprintf("group %d has no leader", t.id)
 		}
 		led[g.r.m.id]++
 	}
-	for _, a := range w.truth.groups[0].conf.Voters {
-		for _, b := range w.truth.groups[0].conf.Voters {
+	for _, a := range w.oracle.groups[0].conf.Voters {
+		for _, b := range w.oracle.groups[0].conf.Voters {
 			if led[a] > led[b]+1 {
 				return fmt.Sprintf("member %d leads %d groups, and member %d leads %d", a, led[a], b, led[b])
 			}
@@ -102,7 +102,7 @@ func (w *world) unspread() string {
 }
 
 // checkMembers checks that an additional group has not removed a member that remains in the cluster.
-func (t *groupTruth) checkMembers(w *world, m *state.Machine) {
+func (t *groupOracle) checkMembers(w *world, m *state.Machine) {
 	for _, id := range t.groups[0].conf.Voters {
 		if m.Removed(id) && !slices.Contains(t.leaving, id) {
 			w.failf("group %d has removed member %d, which stays in the cluster", t.id, id)

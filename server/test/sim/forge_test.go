@@ -13,9 +13,9 @@ import (
 // forgeWALChecksums implements bugTornTail and bugRecycledSegment. Before the WAL is opened, it gives valid
 // checksums to the records after the last complete append. The WAL then appears to accept torn records, or
 // stale records in a recycled segment. The offsets are in the byte diagram of package wal.
-func (r *process) forge() {
-	planted := r.w.planted
-	if planted != plantTornTail && planted != plantRecycled {
+func (r *process) forgeWALChecksums() {
+	planted := r.w.bug
+	if planted != bugTornTail && planted != bugRecycledSegment {
 		return
 	}
 	names, err := r.m.disk.List(logDir)
@@ -50,7 +50,7 @@ func (r *process) forge() {
 		}
 		got := le.Uint64(h[16:])
 		if crc32.Update(epoch, castagnoli, h[4:24+length]) != le.Uint32(h) || got != number {
-			if (got == number) != (planted == plantTornTail) {
+			if (got == number) != (planted == bugTornTail) {
 				return
 			}
 			le.PutUint64(h[16:], number)
@@ -69,8 +69,8 @@ func (r *process) forge() {
 
 // forgeIndexCheckpoint implements bugStaleCheckpoint. It rewrites the header of an index checkpoint to match
 // the engine's current state. The offsets are in the byte diagram of package mvcc.
-func (g *groupHost) forgeImage(e engine.Engine) {
-	if g.r.w.planted != plantOldImage {
+func (g *groupDriver) forgeIndexCheckpoint(e engine.Engine) {
+	if g.r.w.bug != bugStaleCheckpoint {
 		return
 	}
 	names, err := g.r.m.disk.List(groupDir(g.id))

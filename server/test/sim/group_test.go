@@ -16,43 +16,43 @@ import (
 const firstGroup = state.FirstGroup
 
 // loop identifies one of the driver's goroutines.
-type owner int
+type loop int
 
 const (
-	raftOwner owner = iota
-	logOwner
-	applyOwner
-	upkeepOwner
-	readOwner
-	owners
+	raftLoop loop = iota
+	logLoop
+	applyLoop
+	maintenanceLoop
+	readLoop
+	numLoops
 )
 
 // groupDriver is a process's driver for one Raft group, together with the group's engine and state machine.
-type groupHost struct {
+type groupDriver struct {
 	r  *process
 	id state.GroupID
 	// durable is what this member has persisted, and oracle is what all members have applied.
 	durable *durable
-	truth   *groupTruth
+	oracle  *groupOracle
 
 	engines *replica.Engines
 	// opened is the state machine that was opened at startup. See machine for the current one.
 	opened  *state.Machine
 	hub     *watch.Hub
-	host    driver.Manual
+	driver  driver.Manual
 	replica *replica.Replica
 
 	// busy is set while a loop runs a step, and scheduled while a step is queued. rerun is set if the loop
 	// was woken during its step and needs another one.
-	busy, awake, again [owners]bool
+	busy, scheduled, rerun [numLoops]bool
 	// ticked is set if the clock has ticked since the last Raft step.
 	ticked bool
 	// flushNow forces the next maintenance step to flush the engine.
 	flushNow bool
 	// applyStalledUntil is the earliest time for the next apply step.
-	idleUntil int64
+	applyStalledUntil int64
 	// stepScheduled is set while stepLater has a compaction step pending.
-	stepsLater bool
+	stepScheduled bool
 
 	// installing is set from the installation of a snapshot until the Raft log has been reset.
 	installing bool
@@ -63,7 +63,7 @@ type groupHost struct {
 	strayLeases *lease.Registry
 	leaderTerm  uint64
 	// confAtOpen is the first group's membership when this group was opened.
-	known state.ConfState
+	confAtOpen state.ConfState
 
 	receiving *transfer
 	queued    []*transfer
@@ -71,18 +71,18 @@ type groupHost struct {
 }
 
 // String identifies the member and the group.
-func (g *groupHost) String() string { return nameIn(g.r.m.id, g.id) }
+func (g *groupDriver) String() string { return memberLabel(g.r.m.id, g.id) }
 
 // machine returns the current state.
-func (g *groupHost) machine() *state.Machine {
-	if g.host.Driver != nil {
-		return g.host.Machine()
+func (g *groupDriver) machine() *state.Machine {
+	if g.driver.Driver != nil {
+		return g.driver.Machine()
 	}
 	return g.opened
 }
 
 // applied returns the applied index, or 0 if the member does not have the group yet.
-func (g *groupHost) applied() uint64 {
+func (g *groupDriver) applied() uint64 {
 	if g == nil {
 		return 0
 	}
@@ -90,125 +90,125 @@ func (g *groupHost) applied() uint64 {
 	return index
 }
 
-func (g *groupHost) log() *wal.Group { return replica.GroupLog(g.r.log, g.id) }
+func (g *groupDriver) log() *wal.Group { return replica.GroupLog(g.r.log, g.id) }
 
 // isLeader reports whether the member believes that it is the group's leader.
-func (g *groupHost) isLeader() bool { return g.replica.Status().IsLeader() }
+func (g *groupDriver) isLeader() bool { return g.replica.Status().IsLeader() }
 
 // wakeLoops schedules a step for each loop that the driver has woken.
-func (g *groupHost) wakeOwners() {
-	raft, log, apply, upkeep, read := g.host.PendingWakeups()
-	for o, woken := range [owners]bool{raft, log, apply, upkeep, read} {
+func (g *groupDriver) wakeLoops() {
+	raft, log, apply, upkeep, read := g.driver.PendingWakeups()
+	for o, woken := range [numLoops]bool{raft, log, apply, upkeep, read} {
 		if woken {
-			g.wake(owner(o))
+			g.wake(loop(o))
 		}
 	}
 }
 
 // wake schedules a step of a loop after a short random delay.
-func (g *groupHost) wake(o owner) {
-	if g.awake[o] {
+func (g *groupDriver) wake(o loop) {
+	if g.scheduled[o] {
 		return
 	}
-	g.awake[o] = true
+	g.scheduled[o] = true
 	w := g.r.w
 	delay := w.between(5, 100)
 	if w.chance(0.05) {
-		delay += w.about(5 * millisecond)
+		delay += w.jitter(5 * millisecond)
 	}
-	if o == applyOwner {
-		delay = max(delay, g.idleUntil-w.now)
+	if o == applyLoop {
+		delay = max(delay, g.applyStalledUntil-w.now)
 	}
 	g.r.after(delay, func() {
-		g.awake[o] = false
-		g.turn(o)
+		g.scheduled[o] = false
+		g.runStep(o)
 	})
 }
 
 // runStep runs one step of a loop as a task. If the loop is already in a step, it runs another one
 // afterwards.
-func (g *groupHost) turn(o owner) {
+func (g *groupDriver) runStep(o loop) {
 	if g.busy[o] {
-		g.again[o] = true
+		g.rerun[o] = true
 		return
 	}
-	g.busy[o], g.again[o] = true, false
+	g.busy[o], g.rerun[o] = true, false
 	g.r.spawn(func() {
-		more, err := g.takeTurn(o)
+		more, err := g.step(o)
 		if err != nil {
 			g.r.fail(err)
 			return
 		}
 		g.busy[o] = false
 		switch {
-		case more && !g.again[o] && g.mayWaitForArchiver():
+		case more && !g.rerun[o] && g.mayWaitForArchiver():
 			g.stepLater()
-		case more || g.again[o]:
+		case more || g.rerun[o]:
 			g.wake(o)
 		}
 	})
 }
 
-func (g *groupHost) takeTurn(o owner) (more bool, err error) {
+func (g *groupDriver) step(o loop) (more bool, err error) {
 	switch o {
-	case raftOwner:
+	case raftLoop:
 		ticked := g.ticked
 		g.ticked = false
-		err = g.host.StepRaft(ticked)
+		err = g.driver.StepRaft(ticked)
 		if err == nil && g.r.m.process == g.r {
-			g.plantClocks(ticked)
+			g.injectLeaseClockBugs(ticked)
 			g.removeUnknown()
 		}
-	case logOwner:
-		err = g.host.StepWAL()
-	case applyOwner:
-		more, err = g.host.StepApply()
-	case upkeepOwner:
+	case logLoop:
+		err = g.driver.StepWAL()
+	case applyLoop:
+		more, err = g.driver.StepApply()
+	case maintenanceLoop:
 		// Occasionally flush even though no flush is due.
 		now := g.flushNow || g.r.w.chance(0.02)
 		g.flushNow = false
-		err = cmp.Or(g.host.StepFlush(now), g.compactAll())
-	case readOwner:
-		err = g.host.StepScan()
+		err = cmp.Or(g.driver.StepFlush(now), g.truncateWholeLog())
+	case readLoop:
+		err = g.driver.StepScan()
 	}
 	return more, err
 }
 
 // doInRaftLoop queues f for the next Raft step.
-func (g *groupHost) later(f func(*replica.Replica) error) {
-	g.host.Do(f)
-	g.wakeOwners()
+func (g *groupDriver) doInRaftLoop(f func(*replica.Replica) error) {
+	g.driver.Do(f)
+	g.wakeLoops()
 }
 
 // transferTo starts a leadership transfer to a member.
-func (g *groupHost) transferTo(id uint64) {
-	g.later(func(p *replica.Replica) error { p.TransferLeader(id); return nil })
+func (g *groupDriver) transferTo(id uint64) {
+	g.doInRaftLoop(func(p *replica.Replica) error { p.TransferLeader(id); return nil })
 }
 
 // startTicking wakes the Raft and apply loops, and starts the ticker.
-func (g *groupHost) begin() {
-	g.wake(raftOwner)
-	g.wake(applyOwner)
+func (g *groupDriver) startTicking() {
+	g.wake(raftLoop)
+	g.wake(applyLoop)
 	g.r.after(g.r.w.between(0, g.r.w.p.tick), g.tick)
 }
 
-func (g *groupHost) tick() {
+func (g *groupDriver) tick() {
 	r := g.r
-	g.beatOn()
+	g.forgeHeartbeats()
 	if r.m.clock.rate > 0 {
 		g.ticked = true
-		g.turn(raftOwner)
+		g.runStep(raftLoop)
 	}
 	if r.m.process == r && g == r.first {
-		r.leave()
+		r.stopIfRemoved()
 	}
 	if r.m.process == r {
-		r.after(r.m.untilTick(), g.tick)
+		r.after(r.m.tickInterval(), g.tick)
 	}
 }
 
 // checkState checks the invariants that must hold between any two steps.
-func (g *groupHost) checkState() {
+func (g *groupDriver) checkState() {
 	w, s, m, log := g.r.w, g.replica.Status(), g.machine(), g.log()
 	applied, _ := m.Applied()
 	switch {
@@ -224,11 +224,11 @@ func (g *groupHost) checkState() {
 		w.failf("member %s: revision %d is published and %d readable", g, g.hub.Rev(), m.KV().Rev())
 	}
 	if s.IsLeader() {
-		g.truth.leads(w, s.Term, g.r.m.id)
+		g.oracle.recordLeader(w, s.Term, g.r.m.id)
 	}
 }
 
-func (g *groupHost) noVoteTerm() uint64 {
+func (g *groupDriver) noVoteTerm() uint64 {
 	if g.id != firstGroup {
 		return 0
 	}
@@ -236,18 +236,18 @@ func (g *groupHost) noVoteTerm() uint64 {
 }
 
 // config returns the driver's configuration.
-func (g *groupHost) config() driver.Config {
+func (g *groupDriver) config() driver.Config {
 	r := g.r
 	p := &r.w.p
 	return driver.Config{
-		ID: r.m.id, ClusterID: clusterID, Group: g.id, Groups: r.all, Incarnation: r.incarnation, NeedsAdmission: r.newcomer && g.id == firstGroup, NoVoteTerm: g.noVoteTerm(),
-		Log: &hostLog{Log: r.log, g: g}, Engines: g.engines, Machine: g.opened, Hub: g.hub, Events: hostEvents{g.hub, g},
-		Runtime: hostRuntime{r}, Observer: hostObserver{driver.NopObserver{}, g}, Logger: quiet,
-		WrapApplier:  func(a driver.Applier) driver.Applier { return hostApplier{a, g} },
-		WrapEvents:   func(e replica.Events) replica.Events { return groupEvents{e, g} },
+		ID: r.m.id, ClusterID: clusterID, Group: g.id, Groups: r.all, Incarnation: r.incarnation, NeedsAdmission: r.needsAdmission && g.id == firstGroup, NoVoteTerm: g.noVoteTerm(),
+		Log: &checkedLog{Log: r.log, g: g}, Engines: g.engines, Machine: g.opened, Hub: g.hub, Events: checkedEvents{g.hub, g},
+		Runtime: simRuntime{r}, Observer: expiryObserver{driver.NopObserver{}, g}, Logger: discardLogger,
+		WrapApplier:  func(a driver.Applier) driver.Applier { return checkedApplier{a, g} },
+		WrapEvents:   func(e replica.Events) replica.Events { return checkedKeyspaceEvents{e, g} },
 		TickInterval: time.Duration(p.tick) * time.Microsecond, ElectionTicks: electionTicks,
 		PreVote: p.preVote, InitialElectionTickAdvance: true,
-		SnapshotEntries: p.snapshotEntries, CatchUpEntries: p.catchUpEntries, CompactionBatchRows: p.compactRows, MinCheckpointKeys: p.minImageKeys, LogLimits: p.logLimits,
+		SnapshotEntries: p.snapshotEntries, CatchUpEntries: p.catchUpEntries, CompactionBatchRows: p.compactRows, MinCheckpointKeys: p.minCheckpointKeys, LogLimits: p.logLimits,
 		RequestTimeout: time.Duration(requestTimeout) * time.Microsecond,
 		OnGroupAdded:   r.openMissing, OnRemoved: r.removedByPeers,
 	}

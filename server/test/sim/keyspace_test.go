@@ -25,26 +25,26 @@ type keyspace struct {
 	// former is the previous keyspace with the same name, or nil.
 	former *keyspace
 	// placement is the current placement, and placements lists all that the keyspace has had.
-	*place
-	places []*place
+	*placement
+	placements []*placement
 
 	// events has the events of each revision as text, allEvents has all events in order, and versions has the
 	// history of each key. rev is the newest revision.
-	events   map[int64]string
-	list     []*mvccpb.Event
-	versions map[string][]version
-	rev      int64
+	events    map[int64]string
+	allEvents []*mvccpb.Event
+	versions  map[string][]version
+	rev       int64
 	// revGaps lists the revisions at which the keyspace continued after a gap. Earlier revisions can no
 	// longer be read or watched.
-	breaks []int64
+	revGaps []int64
 	// backup is an earlier state that the keyspace may be restored from, or nil.
-	copy *earlierState
+	backup *keyspaceBackup
 
 	// history has the client operations. ackedRev is the highest revision in any response. lastObserved has
 	// the newest known value of each key, which transactions compare against.
-	history  []*op
-	ackedRev int64
-	guesses  [maxKeys]guess
+	history      []*op
+	ackedRev     int64
+	lastObserved [maxKeys]observedValue
 
 	// ackedTerm is the highest term in any write response.
 	ackedTerm uint64
@@ -52,26 +52,26 @@ type keyspace struct {
 	imported [maxKeys]string
 	// deletedAt is when the deletion was first acknowledged, and undeletedAt is when the keyspace was last
 	// undeleted. Each is 0 if that has not happened.
-	deletedAt, backAt int64
+	deletedAt, undeletedAt int64
 	// names has the keyspace's former names.
 	names []formerName
 }
 
 // version is the value of a key starting at a revision, or a tombstone if deleted is set.
 type version struct {
-	rev   int64
-	value string
-	gone  bool
+	rev     int64
+	value   string
+	deleted bool
 }
 
-func newKeyspace(in *groupTruth, id state.KeyspaceID, name string) *keyspace {
-	here := &life{deleted: never}
+func newKeyspace(in *groupOracle, id state.KeyspaceID, name string) *keyspace {
+	here := &lifetime{deleted: never}
 	k := &keyspace{
 		id: id, name: name, rev: 1,
 		events: map[int64]string{}, versions: map[string][]version{},
 	}
-	k.place = &place{in: k, id: id, group: in, life: here, home: here, leases: newLeases()}
-	k.places = []*place{k.place}
+	k.placement = &placement{keyspace: k, id: id, group: in, inGroup: here, inCatalog: here, leases: newLeases()}
+	k.placements = []*placement{k.placement}
 	return k
 }
 
@@ -80,9 +80,9 @@ func (k *keyspace) String() string {
 		return ""
 	}
 	if !k.group.isFirst() {
-		return fmt.Sprintf(" in %s (%d, group %d)", k.name, k.place.id, k.group.id)
+		return fmt.Sprintf(" in %s (%d, group %d)", k.name, k.placement.id, k.group.id)
 	}
-	return fmt.Sprintf(" in %s (%d)", k.name, k.place.id)
+	return fmt.Sprintf(" in %s (%d)", k.name, k.placement.id)
 }
 
 // acked returns the highest revision in any response under the keyspace's name, and the highest term in any
@@ -97,34 +97,34 @@ func (k *keyspace) acked() (rev int64, term uint64) {
 }
 
 // skipToRev records that the keyspace continues at rev after a gap.
-func (k *keyspace) goesOn(rev int64) {
-	k.rev, k.breaks = rev, append(k.breaks, rev)
+func (k *keyspace) skipToRev(rev int64) {
+	k.rev, k.revGaps = rev, append(k.revGaps, rev)
 }
 
 // checkRejection checks that a command was rejected if and only if its keyspace was unusable, frozen or full.
-func (w *world) checkRefusal(o *op, reply replica.Reply) (refused bool) {
+func (w *world) checkRejection(o *op, reply replica.Reply) (refused bool) {
 	err := reply.Result.Err
 	missing, noSpace, moving := errors.Is(err, state.ErrKeyspaceNotFound), errors.Is(err, state.ErrNoSpace), errors.Is(err, state.ErrKeyspaceMoving)
-	if usable, sure := o.at.life.usable(reply.Index); sure && missing == usable {
+	if usable, sure := o.placement.inGroup.usable(reply.Index); sure && missing == usable {
 		w.failf("%s on member %d gives %v at index %d; the keyspace is opened at %d and deleted at %d",
-			o, o.process.m.id, err, reply.Index, o.at.life.opened, o.at.life.deleted)
+			o, o.process.m.id, err, reply.Index, o.placement.inGroup.opened, o.placement.inGroup.deleted)
 	}
-	if frozen, sure := o.at.frozen.at(reply.Index); sure && !missing && moving != frozen {
+	if frozen, sure := o.placement.frozen.at(reply.Index); sure && !missing && moving != frozen {
 		w.failf("%s on member %d gives %v at index %d; is the keyspace frozen: %v", o, o.process.m.id, err, reply.Index, frozen)
 	}
-	if full, sure := o.at.full.at(reply.Index); sure && !missing && !moving && noSpace != (full && o.adds) {
+	if full, sure := o.placement.noSpace.at(reply.Index); sure && !missing && !moving && noSpace != (full && o.needsSpace) {
 		w.failf("%s on member %d gives %v at index %d; is the keyspace full: %v", o, o.process.m.id, err, reply.Index, full)
 	}
 	return missing || noSpace || moving
 }
 
 // recordPublished records published events, and checks that all members publish the same ones.
-func (p *place) publishing(g *groupHost, revisions []state.RevisionEvents) {
-	k := p.in
+func (p *placement) recordPublished(g *groupDriver, revisions []state.RevisionEvents) {
+	k := p.keyspace
 	for _, rev := range revisions {
 		var text strings.Builder
 		for _, ev := range rev.Events {
-			text.WriteString(describe(ev))
+			text.WriteString(formatEvent(ev))
 		}
 		was, ok := k.events[rev.Rev]
 		switch {
@@ -137,40 +137,40 @@ func (p *place) publishing(g *groupHost, revisions []state.RevisionEvents) {
 		}
 		k.rev, k.events[rev.Rev] = rev.Rev, text.String()
 		for _, ev := range rev.Events {
-			k.note(g.r.w, rev.Rev, ev)
+			k.recordEvent(g.r.w, rev.Rev, ev)
 			if id, ok := leaseOf(string(ev.Kv.Key)); ok && ev.Type == mvccpb.Event_DELETE {
-				g.truth.leasesGone = append(g.truth.leasesGone, goneLease{p, id})
+				g.oracle.leasesWithDeletes = append(g.oracle.leasesWithDeletes, placementLease{p, id})
 			}
 		}
 	}
 }
 
-func describe(ev *mvccpb.Event) string {
+func formatEvent(ev *mvccpb.Event) string {
 	kv := ev.Kv
 	return fmt.Sprintf("%s %s=%q create %d mod %d version %d lease %x\n", ev.Type, kv.Key, kv.Value, kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease)
 }
 
 // recordEvent records an event. Clients never put the same value twice in any keyspace, so a repeated value
 // means that a write was applied twice.
-func (k *keyspace) note(w *world, rev int64, ev *mvccpb.Event) {
-	key, t := string(ev.Kv.Key), &w.truth
+func (k *keyspace) recordEvent(w *world, rev int64, ev *mvccpb.Event) {
+	key, t := string(ev.Kv.Key), &w.oracle
 	gone := ev.Type == mvccpb.Event_DELETE
 	if _, leased := leaseOf(key); !leased && !gone && t.values[string(ev.Kv.Value)] != 0 {
 		w.failf("revision %d%s puts %s = %q a second time", rev, k, key, ev.Kv.Value)
 	}
-	k.list = append(k.list, ev)
-	k.versions[key] = append(k.versions[key], version{rev: rev, value: string(ev.Kv.Value), gone: gone})
+	k.allEvents = append(k.allEvents, ev)
+	k.versions[key] = append(k.versions[key], version{rev: rev, value: string(ev.Kv.Value), deleted: gone})
 	if !gone {
-		t.values[string(ev.Kv.Value)] = w.stamp()
+		t.values[string(ev.Kv.Value)] = w.nextTimestamp()
 	}
 }
 
 // valueAt returns the value of a key at a revision, or "" if the key did not exist.
-func (k *keyspace) at(key string, rev int64) string {
+func (k *keyspace) valueAt(key string, rev int64) string {
 	for _, v := range slices.Backward(k.versions[key]) {
 		switch {
 		case v.rev > rev:
-		case v.gone:
+		case v.deleted:
 			return ""
 		default:
 			return v.value

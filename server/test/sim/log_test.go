@@ -23,7 +23,7 @@ func (r *process) append(writes []wal.Write) error {
 	}
 	if a := r.nextAppend; a != nil {
 		a.writes = append(a.writes, writes...)
-		return r.until(func() bool { return a.done }, func() error { return a.err })
+		return r.waitUntil(func() bool { return a.done }, func() error { return a.err })
 	}
 	a := &sharedAppend{writes: slices.Clone(writes)}
 	r.nextAppend = a
@@ -37,7 +37,7 @@ func (r *process) append(writes []wal.Write) error {
 
 // withLog calls do with exclusive access to the WAL.
 func (r *process) withLog(do func() error) error {
-	return r.until(func() bool { return !r.appending }, func() error {
+	return r.waitUntil(func() bool { return !r.appending }, func() error {
 		r.appending = true
 		defer func() { r.appending = false }()
 		return do()
@@ -45,7 +45,7 @@ func (r *process) withLog(do func() error) error {
 }
 
 // waitUntil suspends the running task until reached returns true, and then calls do.
-func (r *process) until(reached func() bool, do func() error) error {
+func (r *process) waitUntil(reached func() bool, do func() error) error {
 	for !reached() {
 		if err := r.suspend(r.w.between(2, 50)); err != nil {
 			return err

@@ -25,38 +25,38 @@ type member struct {
 	id   uint64
 	disk *memdisk.FS
 	// initialCluster lists the initial members of the cluster. It is nil for a member that joins later.
-	first []state.Member
+	initialCluster []state.Member
 	// contacts has the peer URLs that a joining member starts with.
 	contacts map[uint64][]string
 	// process is nil while the member is down.
 	process *process
 	// stayDown prevents the member from being restarted. lost means that its machine and disk are gone, so
 	// that it has to be replaced.
-	gone, lost bool
+	stayDown, lost bool
 	// awaitsAdmission is set while an initial member with an empty disk waits for its peers to confirm that
 	// it has never participated.
-	awaitsPeers bool
+	awaitsAdmission bool
 	// noVoteTerm simulates a field of the marker file. See driver.Config.
 	noVoteTerm uint64
 	clock      clock
 	// pausedUntil is when a paused process resumes. downUntil is the earliest time for a restart.
-	pausedUntil, awayUntil int64
+	pausedUntil, downUntil int64
 	// freeBytes is the free space on the disk. The disk is slow until slowUntil, and blocks all operations
 	// until stalledUntil.
-	room                    int
+	freeBytes               int
 	slowUntil, stalledUntil int64
 	// hangsUntil is like stalledUntil, but lasts much longer, and also applies after random faults have
 	// stopped.
 	hangsUntil int64
 	// reconnectedAt is when all of the member's connections were last closed while its process stayed alive.
-	connectedAgain int64
+	reconnectedAt int64
 	// lastWrite is the last write to the WAL, and lastSynced is the last one that was synced. hasBitFlip is
 	// set while a read from the disk may return a flipped bit.
 	lastWrite, lastSynced extent
-	rotten                bool
+	hasBitFlip            bool
 
 	// servedRev is the highest revision in any response from this member, by keyspace.
-	answeredRev map[state.KeyspaceID]int64
+	servedRev map[state.KeyspaceID]int64
 
 	durable map[state.GroupID]*durable
 }
@@ -80,7 +80,7 @@ func (m *member) durableOf(id state.GroupID) *durable {
 }
 
 // memberLabel identifies a member and one of its groups in messages.
-func nameIn(member uint64, group state.GroupID) string {
+func memberLabel(member uint64, group state.GroupID) string {
 	if group == firstGroup {
 		return fmt.Sprint(member)
 	}
@@ -98,19 +98,19 @@ func (w *world) member(id uint64) *member {
 
 // newMember creates a member that has never been started.
 func (w *world) newMember(id uint64, first []state.Member) *member {
-	m := &member{w: w, id: id, first: first, awaitsPeers: first != nil, clock: w.newClock(), answeredRev: map[state.KeyspaceID]int64{}}
+	m := &member{w: w, id: id, initialCluster: first, awaitsAdmission: first != nil, clock: w.newClock(), servedRev: map[state.KeyspaceID]int64{}}
 	m.emptyDisk()
 	w.members = append(w.members, m)
 	return m
 }
 
 // startCluster creates the initial members, and starts them, the workloads and the nemesis.
-func (w *world) begin() {
-	w.net.cut, w.net.broken, w.net.met = map[link]bool{}, map[link]brokenLink{}, map[meeting]bool{}
-	w.truth.init()
+func (w *world) startCluster() {
+	w.net.cut, w.net.broken, w.net.established = map[link]bool{}, map[link]brokenLink{}, map[connection]bool{}
+	w.oracle.init()
 	var first []state.Member
 	for id := uint64(1); id <= uint64(w.p.voters); id++ {
-		first = append(first, newcomer(id))
+		first = append(first, memberWithID(id))
 	}
 	for _, s := range first {
 		w.newMember(s.ID, first)
@@ -118,49 +118,49 @@ func (w *world) begin() {
 	for _, m := range w.members {
 		w.after(w.between(0, 300*millisecond), m.start)
 	}
-	w.beginClients()
-	w.beginLeases()
-	w.beginAdministrators()
-	w.beginWatchers()
-	w.beginNemesis()
-	w.beginArchiver()
+	w.startClients()
+	w.startLeases()
+	w.startAdministrators()
+	w.startWatchers()
+	w.startNemesis()
+	w.startArchiver()
 }
 
-func newcomer(id uint64) state.Member {
+func memberWithID(id uint64) state.Member {
 	return state.Member{ID: id, PeerURLs: []string{addressOf(id)}}
 }
 
 // start starts the member's process, as package node does.
 func (m *member) start() {
-	if m.process != nil || m.gone {
+	if m.process != nil || m.stayDown {
 		return
 	}
 	w := m.w
-	if wait := max(m.stalledUntil, m.hangsUntil) - w.now; wait > 0 && !w.calm {
+	if wait := max(m.stalledUntil, m.hangsUntil) - w.now; wait > 0 && !w.healing {
 		w.after(wait, m.start)
 		return
 	}
-	r := &process{w: w, m: m, began: w.now, callers: map[uint64]bool{}, hosts: map[state.KeyspaceID]*driver.Keyspace{}}
-	r.fs = &processFS{FS: m.disk, r: r, w: w, m: m, killIn: -1}
-	if !w.calm && w.nemesis.killAtStart {
+	r := &process{w: w, m: m, began: w.now, callers: map[uint64]bool{}, handles: map[state.KeyspaceID]*driver.Keyspace{}}
+	r.fs = &processFS{FS: m.disk, r: r, w: w, m: m, opsUntilKill: -1}
+	if !w.healing && w.nemesis.killAtStart {
 		w.nemesis.killAtStart = false
-		r.fs.killIn = w.rng.IntN(20)
+		r.fs.opsUntilKill = w.rng.IntN(20)
 	}
 	m.process = r
-	r.guard(func() {
+	r.runChecked(func() {
 		if err := r.open(); err != nil {
 			r.fail(fmt.Errorf("start: %w", err))
 			return
 		}
 		g := r.first
 		w.tracef("%d starts, run %d, applied %d, log %d–%d", m.id, r.incarnation, g.appliedIndex, g.log().FirstIndex(), g.log().LastIndex())
-		g.begin()
+		g.startTicking()
 		r.openMissing()
-		r.after(w.about(100*millisecond), func() { w.peek(r) }) // A client reads right after startup.
+		r.after(w.jitter(100*millisecond), func() { w.serializableRead(r) }) // A client reads right after startup.
 		r.publish()
 		r.connect()
-		if r.newcomer {
-			r.admitSelf()
+		if r.needsAdmission {
+			r.startAdmission()
 		}
 	})
 }
@@ -172,7 +172,7 @@ func (r *process) fail(err error) {
 		return
 	}
 	w := r.w
-	if !injected(err) && r.fs.fault == nil && !r.foundRot(err) {
+	if !isInjectedError(err) && r.fs.fault == nil && !r.explainedByBitFlip(err) {
 		w.failf("member %d stops: %v", r.m.id, err)
 	}
 	w.tracef("%d stops: %v", r.m.id, err)
@@ -185,7 +185,7 @@ func (r *process) crash(powerCut bool) {
 	w, m := r.w, r.m
 	w.tracef("%d crashes, power cut %v", m.id, powerCut)
 	w.stats[crashesCount]++
-	r.end()
+	r.terminate()
 	if powerCut {
 		m.disk.Crash()
 	} else {
@@ -196,17 +196,17 @@ func (r *process) crash(powerCut bool) {
 }
 
 // terminate removes the process and discards all of its pending work.
-func (r *process) end() {
+func (r *process) terminate() {
 	r.m.process, r.m.pausedUntil = nil, 0
-	r.fs.dead = errKilled
-	r.endTasks()
+	r.fs.deadErr = errKilled
+	r.stopTasks()
 	r.abandonRequests()
 	for _, g := range r.groups {
 		g.hub.Close()
 		g.abandonTransfers()
 	}
 	r.w.after(0, r.stopMoves)
-	r.w.lostProcess(r)
+	r.w.abortOps(r)
 	r.w.connectionsClosed(r.m.id)
 }
 
@@ -220,7 +220,7 @@ func (r *process) stop() {
 	r.w.tracef("%d is stopped", r.m.id)
 	var errs []error
 	for _, g := range r.groups {
-		errs = append(errs, g.host.PrepareRestart())
+		errs = append(errs, g.driver.PrepareRestart())
 	}
 	for _, g := range r.groups {
 		errs = append(errs, g.machine().Close())
@@ -229,19 +229,19 @@ func (r *process) stop() {
 		r.fail(fmt.Errorf("stop: %w", err))
 		return
 	}
-	r.end()
+	r.terminate()
 	r.m.restartLater()
 }
 
 func (r *process) removedByPeers() {
 	r.w.tracef("%d hears that it was removed", r.m.id)
-	r.m.gone = true
-	r.end()
+	r.m.stayDown = true
+	r.terminate()
 }
 
 func (m *member) restartLater() {
-	delay := max(m.w.about(700*millisecond), m.awayUntil-m.w.now)
-	if m.w.calm {
+	delay := max(m.w.jitter(700*millisecond), m.downUntil-m.w.now)
+	if m.w.healing {
 		delay = 0
 	}
 	m.w.after(delay+millisecond, m.start)

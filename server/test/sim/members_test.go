@@ -8,7 +8,7 @@ import (
 )
 
 // pendingChange is a membership change in progress on the leader.
-type change struct {
+type pendingChange struct {
 	what   state.MemberChange
 	began  int64
 	read   <-chan error
@@ -20,28 +20,28 @@ type change struct {
 // changeMembers starts a random membership change on the leader.
 func (w *world) changeMembers() {
 	r := w.leader()
-	if r == nil || r.changing != nil {
+	if r == nil || r.pendingChange != nil {
 		return
 	}
 	if what, ok := w.chooseChange(r); ok {
-		w.change(r, what)
+		w.requestChange(r, what)
 	}
 }
 
 // requestChange submits a membership change to the leader.
-func (w *world) change(r *process, what state.MemberChange) {
+func (w *world) requestChange(r *process, what state.MemberChange) {
 	read, err := r.first.replica.Reads.Add()
 	if err != nil {
 		w.failf("read: %v", err)
 	}
 	w.tracef("%d is asked to %s %d", r.m.id, what.Kind, what.Member.ID)
-	r.changing = &change{what: what, began: w.now, read: read}
-	r.first.wake(raftOwner)
+	r.pendingChange = &pendingChange{what: what, began: w.now, read: read}
+	r.first.wake(raftLoop)
 }
 
 func (w *world) chooseChange(r *process) (state.MemberChange, bool) {
 	conf := r.first.machine().ConfState()
-	fresh := newcomer(uint64(len(w.members)) + 1)
+	fresh := memberWithID(uint64(len(w.members)) + 1)
 	for _, m := range w.members {
 		if m.lost && (slices.Contains(conf.Voters, m.id) || slices.Contains(conf.Learners, m.id)) {
 			return state.MemberChange{Kind: state.Remove, Member: state.Member{ID: m.id}}, true
@@ -56,7 +56,7 @@ func (w *world) chooseChange(r *process) (state.MemberChange, bool) {
 			kind = state.AddVoter
 		}
 		return state.MemberChange{Kind: kind, Member: fresh}, true
-	case len(conf.Voters) > 1 && !slices.ContainsFunc(w.members, func(m *member) bool { return m.awaitsPeers }):
+	case len(conf.Voters) > 1 && !slices.ContainsFunc(w.members, func(m *member) bool { return m.awaitsAdmission }):
 		all := append(conf.Voters, conf.Learners...)
 		id := all[w.rng.IntN(len(all))]
 		if id == r.m.id {
@@ -72,36 +72,36 @@ func (w *world) chooseChange(r *process) (state.MemberChange, bool) {
 
 // loseMachine permanently destroys a member's machine, if the cluster can tolerate that even after any
 // membership change in progress. The next changeMembers removes the member.
-func lose(w *world, r *process) {
+func loseMachine(w *world, r *process) {
 	if !w.mayLose(r) {
 		return
 	}
 	w.tracef("%d is lost with its disk", r.m.id)
 	w.stats[lostCount]++
-	r.end()
-	r.m.gone, r.m.lost = true, true
+	r.terminate()
+	r.m.stayDown, r.m.lost = true, true
 }
 
 // mayLose reports whether the cluster can tolerate the loss of a member's data.
 func (w *world) mayLose(r *process) bool {
-	lost := slices.ContainsFunc(w.members, func(m *member) bool { return (m.lost || m.awaitsPeers) && w.isMember(m.id) })
-	return !lost && w.isMember(r.m.id) && w.canDoWithout(r.m.id)
+	lost := slices.ContainsFunc(w.members, func(m *member) bool { return (m.lost || m.awaitsAdmission) && w.isMember(m.id) })
+	return !lost && w.isMember(r.m.id) && w.toleratesLossOf(r.m.id)
 }
 
 // toleratesLossOf reports whether every group keeps a quorum and its data without a member, even after all
 // removals in progress and one more.
-func (w *world) canDoWithout(id uint64) bool {
-	for _, t := range w.truth.groups {
+func (w *world) toleratesLossOf(id uint64) bool {
+	for _, t := range w.oracle.groups {
 		voters := 0
 		for _, v := range t.conf.Voters {
-			if !slices.Contains(w.truth.leaving, v) {
+			if !slices.Contains(w.oracle.leaving, v) {
 				voters++
 			}
 		}
 		if voters < 4 && (voters < 2 || !slices.Contains(t.conf.Learners, id)) {
 			return false
 		}
-		if slices.Contains(t.conf.Voters, id) && !w.haveAll(t, id) {
+		if slices.Contains(t.conf.Voters, id) && !w.everyQuorumHasLog(t, id) {
 			return false
 		}
 	}
@@ -110,7 +110,7 @@ func (w *world) canDoWithout(id uint64) bool {
 
 // everyQuorumHasLog reports whether every quorum of a group still has all entries if one member loses its
 // disk. Entries from before the last change of voters may exist only on a quorum of the old voters.
-func (w *world) haveAll(t *groupTruth, without uint64) bool {
+func (w *world) everyQuorumHasLog(t *groupOracle, without uint64) bool {
 	voters, have := len(t.conf.Voters), 0
 	for _, v := range t.conf.Voters {
 		if m := w.member(v); v != without && m != nil && m.durableOf(t.id).appliedIndex >= t.votersSince {
@@ -123,26 +123,26 @@ func (w *world) haveAll(t *groupTruth, without uint64) bool {
 
 // electNewMember ends the fault phase with a fixed scenario: while one member is down, a new member joins and
 // becomes the leader. The member that was down does not know the new leader.
-func (w *world) newLeader() {
+func (w *world) electNewMember() {
 	r := w.leader()
 	if r == nil || len(r.first.machine().ConfState().Voters) < 3 {
 		return
 	}
-	away := w.anyProcess()
+	away := w.randomProcess()
 	if away == r || !w.isMember(away.m.id) {
 		return
 	}
 	w.tracef("%d is away while another member comes, and leads", away.m.id)
-	away.m.awayUntil = w.now + 60*second
+	away.m.downUntil = w.now + 60*second
 	away.crash(false)
-	w.mend()
+	w.healPartitions()
 	newest := uint64(len(w.members)) + 1
 	w.runUntil(w.now+15*second, func() bool {
 		l := w.leader()
 		switch {
 		case l == nil || l.m.id == newest:
-		case w.member(newest) == nil && l.changing == nil:
-			w.change(l, state.MemberChange{Kind: state.AddVoter, Member: newcomer(newest)})
+		case w.member(newest) == nil && l.pendingChange == nil:
+			w.requestChange(l, state.MemberChange{Kind: state.AddVoter, Member: memberWithID(newest)})
 		case slices.Contains(l.first.machine().ConfState().Voters, newest) && w.chance(0.01):
 			l.first.transferTo(newest)
 		}
@@ -162,17 +162,17 @@ func (w *world) replaceLost() {
 
 // advanceChange advances the pending membership change. It stands in for the driver's handling of membership
 // requests.
-func (r *process) goOnChanging() {
-	c := r.changing
+func (r *process) advanceChange() {
+	c := r.pendingChange
 	switch {
 	case c == nil:
 	case r.w.now-c.began > requestTimeout:
-		r.changing = nil
+		r.pendingChange = nil
 		if c.waiter != nil {
 			r.first.replica.Proposals.Abandon(c.waiter)
 		}
 	case c.leaving && r.first.machine().Removed(c.what.Member.ID):
-		r.changing = nil
+		r.pendingChange = nil
 		r.w.stats[changesCount]++
 	case c.waiter == nil:
 		select {
@@ -186,7 +186,7 @@ func (r *process) goOnChanging() {
 			if c.leaving && reply.Err == nil && reply.Result.Err == nil {
 				return
 			}
-			r.changing = nil
+			r.pendingChange = nil
 			r.w.tracef("%d: %s %d: %v, %v", r.m.id, c.what.Kind, c.what.Member.ID, reply.Change, reply.Err)
 			if reply.Change.Applied {
 				r.w.stats[changesCount]++
@@ -197,8 +197,8 @@ func (r *process) goOnChanging() {
 }
 
 // caughtUpInOtherGroups reports whether a learner has caught up in all groups except the first.
-func (w *world) readyInOthers(id uint64) bool {
-	for _, t := range w.truth.groups[1:] {
+func (w *world) caughtUpInOtherGroups(id uint64) bool {
+	for _, t := range w.oracle.groups[1:] {
 		g := w.leaderOf(t.id)
 		if g == nil {
 			return false
@@ -210,18 +210,18 @@ func (w *world) readyInOthers(id uint64) bool {
 	return true
 }
 
-func (r *process) proposeChange(c *change) {
+func (r *process) proposeChange(c *pendingChange) {
 	w, id := r.w, c.what.Member.ID
 	s := r.first.replica.Status()
 	match := s.Progress[id]
 	late := c.what.Kind == state.Promote && match*100 < s.Progress[s.ID]*90
-	late = late || c.what.Kind == state.Promote && !w.readyInOthers(id)
+	late = late || c.what.Kind == state.Promote && !w.caughtUpInOtherGroups(id)
 	if r.first.machine().CheckChange(c.what) != nil || late || !s.IsLeader() {
-		r.changing = nil
+		r.pendingChange = nil
 		return
 	}
 	var err error
-	if c.what.Kind == state.Remove && len(r.groups) > 1 && w.planted != plantFirstFirst {
+	if c.what.Kind == state.Remove && len(r.groups) > 1 && w.bug != bugRemovalOrder {
 		c.leaving = true // The groups then remove the member; see package driver.
 		c.waiter, err = r.first.replica.Proposals.Add(state.LeaveMember(id))
 	} else {
@@ -236,7 +236,7 @@ func (r *process) proposeChange(c *change) {
 		for _, other := range r.first.machine().Members() {
 			m.contacts[other.ID] = other.PeerURLs
 		}
-		w.after(w.about(500*millisecond), m.start)
+		w.after(w.jitter(500*millisecond), m.start)
 	}
-	r.first.wake(raftOwner)
+	r.first.wake(raftLoop)
 }

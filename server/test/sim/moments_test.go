@@ -17,16 +17,16 @@ import (
 // This file checks the archiver's responses, and the states restored from them, against the history.
 
 // recoveryPoint is a response without More. A cluster can be restored to any recovery point.
-type moment struct {
+type recoveryPoint struct {
 	// responses is the number of responses in the chain up to this point.
-	answers int
+	responses int
 	// complete has the positions of the keyspaces whose base snapshot is complete.
-	whole []*metastorepb.ChangesPosition
+	complete []*metastorepb.ChangesPosition
 }
 
 // compactionHold is a member's promise to keep all rows starting at a revision, until a time on the synctest
 // clock.
-type keptRows struct {
+type compactionHold struct {
 	from  int64
 	until time.Time
 }
@@ -34,14 +34,14 @@ type keptRows struct {
 // keyspaceOf returns the keyspace with the given origin ID, or nil if no client uses it (see
 // groupOracle.usableOn).
 func (a *archiver) keyspaceOf(origin uint32) *keyspace {
-	p := a.w.truth.places[state.KeyspaceID(origin)]
+	p := a.w.oracle.placements[state.KeyspaceID(origin)]
 	if p == nil {
 		return nil
 	}
-	if p.in.id != p.id {
-		a.w.failf("the archiver knows the keyspace%s as %d, but its first ID is %d", p.in, origin, p.in.id)
+	if p.keyspace.id != p.id {
+		a.w.failf("the archiver knows the keyspace%s as %d, but its first ID is %d", p.keyspace, origin, p.keyspace.id)
 	}
-	return p.in
+	return p.keyspace
 }
 
 // source returns the member's copy of a keyspace that the response was read from.
@@ -52,10 +52,10 @@ func (c *changesCall) source(origin uint32) *state.Keyspace {
 
 // checkResponse checks that a response makes the archiver discard keys only after a deletion, a restore or a
 // compaction.
-func (a *archiver) checkAnswer(c *changesCall, resp *metastorepb.ChangesResponse) {
+func (a *archiver) checkResponse(c *changesCall, resp *metastorepb.ChangesResponse) {
 	w := a.w
 	for _, origin := range resp.Deleted {
-		if k := a.keyspaceOf(origin); k != nil && !k.wasMissing(c.began) {
+		if k := a.keyspaceOf(origin); k != nil && !k.mayHaveBeenMissing(c.began) {
 			w.failf("member %d tells the archiver that the keyspace%s is deleted", c.r.m.id, k)
 		}
 	}
@@ -69,7 +69,7 @@ func (a *archiver) checkAnswer(c *changesCall, resp *metastorepb.ChangesResponse
 		from, compacted := was.Position.Revision, c.source(now.Origin).KV().CompactRev()
 		want := metastorepb.ChangesBeginning_CHANGES_GO_ON
 		switch {
-		case slices.ContainsFunc(k.breaks, func(at int64) bool { return from < at && at <= now.Revision }):
+		case slices.ContainsFunc(k.revGaps, func(at int64) bool { return from < at && at <= now.Revision }):
 			want = metastorepb.ChangesBeginning_CHANGES_BEGIN_RESTORED
 		case changefeed.Restarts(changed) && compacted > from+1:
 			want = metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP
@@ -83,24 +83,24 @@ func (a *archiver) checkAnswer(c *changesCall, resp *metastorepb.ChangesResponse
 }
 
 // recordHolds records the compaction holds that the member has after a response.
-func (a *archiver) noteKept(c *changesCall, resp *metastorepb.ChangesResponse) {
+func (a *archiver) recordHolds(c *changesCall, resp *metastorepb.ChangesResponse) {
 	for _, s := range c.sources { // The member also reads keyspaces that its response omits.
-		if kept, ok := a.kept[s.Keyspace]; ok && a.all.Get(uint32(s.Origin)) != nil {
-			a.kept[s.Keyspace] = keptRows{a.all.Get(uint32(s.Origin)).Position.Revision + 1, kept.until}
+		if kept, ok := a.holds[s.Keyspace]; ok && a.all.Get(uint32(s.Origin)) != nil {
+			a.holds[s.Keyspace] = compactionHold{a.all.Get(uint32(s.Origin)).Position.Revision + 1, kept.until}
 		}
 	}
 	for _, changed := range resp.Keyspaces {
 		s, from := c.source(changed.Position.Origin), changed.Position.Revision+1
-		if delete(a.kept, s); from >= s.KV().CompactRev() {
-			a.kept[s] = keptRows{from, time.Now().Add(keepTime)}
+		if delete(a.holds, s); from >= s.KV().CompactRev() {
+			a.holds[s] = compactionHold{from, time.Now().Add(compactionHoldTime)}
 		}
 	}
 }
 
 // checkHolds checks that compactions have waited for the archiver.
-func (a *archiver) checkKept(c *changesCall) {
+func (a *archiver) checkHolds(c *changesCall) {
 	for _, s := range c.sources {
-		if kept, ok := a.kept[s.Keyspace]; ok && time.Now().Before(kept.until) && s.Keyspace.KV().OldestRetainedRev() > kept.from {
+		if kept, ok := a.holds[s.Keyspace]; ok && time.Now().Before(kept.until) && s.Keyspace.KV().OldestRetainedRev() > kept.from {
 			a.w.failf("member %d removes rows of %q up to revision %d, but the archiver needs %d", c.r.m.id, s.Name, s.Keyspace.KV().OldestRetainedRev(), kept.from)
 		}
 	}
@@ -108,20 +108,20 @@ func (a *archiver) checkKept(c *changesCall) {
 
 // checkRecoveryPoint checks the state after a response without More. It builds that state both from all
 // responses and from the current chain alone.
-func (a *archiver) checkMoment(c *changesCall) {
-	a.w.stats[momentsCount]++
+func (a *archiver) checkRecoveryPoint(c *changesCall) {
+	a.w.stats[recoveryPointsCount]++
 	a.checkCluster(c, a.all)
-	a.checkCluster(c, a.round.contents)
-	if last := a.round.last; len(last.whole) > 0 && a.rng.IntN(4) == 0 {
-		a.checkBetween(last, last.whole[a.rng.IntN(len(last.whole))])
+	a.checkCluster(c, a.chain.contents)
+	if last := a.chain.last; len(last.complete) > 0 && a.rng.IntN(4) == 0 {
+		a.checkBetween(last, last.complete[a.rng.IntN(len(last.complete))])
 	}
-	now := moment{answers: len(a.round.answers)}
-	for _, got := range a.round.contents.Keyspaces() {
+	now := recoveryPoint{responses: len(a.chain.responses)}
+	for _, got := range a.chain.contents.Keyspaces() {
 		if got.Complete {
-			now.whole = append(now.whole, got.Position)
+			now.complete = append(now.complete, got.Position)
 		}
 	}
-	a.round.last = now
+	a.chain.last = now
 }
 
 // checkCluster checks that the contents have the right keyspaces, and every write that was acknowledged
@@ -129,7 +129,7 @@ func (a *archiver) checkMoment(c *changesCall) {
 func (a *archiver) checkCluster(c *changesCall, contents *changefeed.Contents) {
 	w, id := a.w, c.r.m.id
 	for _, k := range c.usable {
-		if contents.Get(uint32(k.id)) == nil && !k.wasMissing(c.began) {
+		if contents.Get(uint32(k.id)) == nil && !k.mayHaveBeenMissing(c.began) {
 			w.failf("the moment from member %d lacks the keyspace%s", id, k)
 		}
 	}
@@ -139,7 +139,7 @@ func (a *archiver) checkCluster(c *changesCall, contents *changefeed.Contents) {
 		case k == nil:
 		case k.deletedAt != 0 && k.deletedAt < c.began:
 			w.failf("the moment from member %d has the keyspace%s, which was deleted before the call", id, k)
-		case got.Description.GetName() != k.name && k.backAt < c.began:
+		case got.Description.GetName() != k.name && k.undeletedAt < c.began:
 			w.failf("the moment from member %d has the keyspace%s as %q", id, k, got.Description.GetName())
 		case got.Position.Revision < c.acked[k]:
 			w.failf("the moment from member %d has revision %d%s, but %d was acknowledged before the call", id, got.Position.Revision, k, c.acked[k])
@@ -151,15 +151,15 @@ func (a *archiver) checkCluster(c *changesCall, contents *changefeed.Contents) {
 
 // checkBetween restores a keyspace to a revision between the previous recovery point and the current one, as
 // a point-in-time recovery does.
-func (a *archiver) checkBetween(last moment, from *metastorepb.ChangesPosition) {
-	w, origin, later := a.w, from.Origin, a.round.answers[last.answers:]
-	k, to := a.keyspaceOf(origin), a.round.contents.Get(origin)
-	if k == nil || to == nil || to.Position.Revision == from.Revision || beginsIn(later, origin) {
+func (a *archiver) checkBetween(last recoveryPoint, from *metastorepb.ChangesPosition) {
+	w, origin, later := a.w, from.Origin, a.chain.responses[last.responses:]
+	k, to := a.keyspaceOf(origin), a.chain.contents.Get(origin)
+	if k == nil || to == nil || to.Position.Revision == from.Revision || restartsIn(later, origin) {
 		return
 	}
 	rev := from.Revision + 1 + a.rng.Int64N(to.Position.Revision-from.Revision)
 	contents := changefeed.NewContents(changefeed.ContentsOptions{Filter: func(o uint32) bool { return o == origin }})
-	for _, resp := range a.round.answers[:last.answers] {
+	for _, resp := range a.chain.responses[:last.responses] {
 		if err := contents.Add(resp); err != nil {
 			w.failf("replay a round: %v", err)
 		}
@@ -179,8 +179,8 @@ func (a *archiver) checkBetween(last moment, from *metastorepb.ChangesPosition) 
 }
 
 // restartsIn reports whether any of the responses starts a new base snapshot of a keyspace.
-func beginsIn(answers []*metastorepb.ChangesResponse, origin uint32) bool {
-	return slices.ContainsFunc(answers, func(resp *metastorepb.ChangesResponse) bool {
+func restartsIn(responses []*metastorepb.ChangesResponse, origin uint32) bool {
+	return slices.ContainsFunc(responses, func(resp *metastorepb.ChangesResponse) bool {
 		return slices.ContainsFunc(resp.Keyspaces, func(c *metastorepb.KeyspaceChanges) bool {
 			return c.Position.Origin == origin && changefeed.Restarts(c)
 		})
@@ -198,7 +198,7 @@ func (a *archiver) checkKeys(k *keyspace, contents *changefeed.Contents) {
 				return err
 			}
 			if rev != kv.ModRevision || rev > parts.Revision || !k.hasPut(kv) {
-				w.failf("the archive of revision %d%s has a row of revision %d that nobody has put: %s", parts.Revision, k, rev, describe(&mvccpb.Event{Kv: kv}))
+				w.failf("the archive of revision %d%s has a row of revision %d that nobody has put: %s", parts.Revision, k, rev, formatEvent(&mvccpb.Event{Kv: kv}))
 			}
 			if kv.Lease != 0 && !slices.ContainsFunc(parts.Leases, func(l lease.Lease) bool { return int64(l.ID) == kv.Lease && l.TTLSeconds > 0 }) {
 				w.failf("the archive of revision %d%s lacks the lease %x of %s", parts.Revision, k, kv.Lease, kv.Key)
@@ -212,7 +212,7 @@ func (a *archiver) checkKeys(k *keyspace, contents *changefeed.Contents) {
 	}
 	want := map[string]string{}
 	for key := range k.versions {
-		if value := k.at(key, parts.Revision); value != "" {
+		if value := k.valueAt(key, parts.Revision); value != "" {
 			want[key] = value
 		}
 	}
@@ -224,7 +224,7 @@ func (a *archiver) checkKeys(k *keyspace, contents *changefeed.Contents) {
 // hasPut reports whether the history has a put of exactly this key-value pair, including its revisions,
 // version and lease.
 func (k *keyspace) hasPut(kv *mvccpb.KeyValue) bool {
-	for _, ev := range slices.Backward(k.list) {
+	for _, ev := range slices.Backward(k.allEvents) {
 		if ev.Kv.ModRevision == kv.ModRevision && string(ev.Kv.Key) == string(kv.Key) {
 			return ev.Type == mvccpb.Event_PUT && proto.Equal(ev.Kv, kv)
 		}

@@ -13,38 +13,38 @@ import (
 // This file simulates keyspace moves, and clients that continue during a move.
 
 // moveRandom moves a random keyspace to a random group.
-func (w *world) moveAny() {
-	if w.calm {
+func (w *world) moveRandom() {
+	if w.healing {
 		return
 	}
-	w.after(about(w.admins, 1500*millisecond), w.moveAny)
-	r, all := w.anyProcess(), w.truth.current
-	if r == nil || len(all) == 0 || len(w.truth.groups) == 1 {
+	w.after(jitter(w.adminRand, 1500*millisecond), w.moveRandom)
+	r, all := w.randomProcess(), w.oracle.current
+	if r == nil || len(all) == 0 || len(w.oracle.groups) == 1 {
 		return
 	}
-	k, to := all[w.admins.IntN(len(all))], state.GroupID(1+w.admins.IntN(len(w.truth.groups)))
+	k, to := all[w.adminRand.IntN(len(all))], state.GroupID(1+w.adminRand.IntN(len(w.oracle.groups)))
 	w.moving = true
-	r.ask(moveLane, fmt.Sprintf("move %s to group %d", k.name, to), func(ctx context.Context) error {
+	r.requestInLane(moveLane, fmt.Sprintf("move %s to group %d", k.name, to), func(ctx context.Context) error {
 		return r.all.Move(ctx, auth.Identity{}, k.name, to)
 	}, func(error) {})
 }
 
 // handleFor returns the handle that a keyspace's clients use, which follows the keyspace when it moves. It
 // returns nil if the process does not know the keyspace.
-func (r *process) hostFor(k *keyspace) *driver.Keyspace {
-	s := r.find(k)
-	if r.hosts[k.id] == nil && s != nil {
-		r.hosts[k.id] = r.all.Handle(s)
+func (r *process) handleFor(k *keyspace) *driver.Keyspace {
+	s := r.findKeyspace(k)
+	if r.handles[k.id] == nil && s != nil {
+		r.handles[k.id] = r.all.Handle(s)
 	}
-	return r.hosts[k.id]
+	return r.handles[k.id]
 }
 
 // clientView returns a keyspace as the process's clients see it, or nil if it is not visible to them.
-func (r *process) seen(k *keyspace) *state.Keyspace {
+func (r *process) clientView(k *keyspace) *state.Keyspace {
 	if k.id == state.DefaultKeyspace {
 		return r.first.machine().Keyspace
 	}
-	h := r.hostFor(k)
+	h := r.handleFor(k)
 	if h == nil || r.all.Machine().FindByOrigin(k.id) == nil || h.Keyspace().IsDeleted() {
 		return nil
 	}
@@ -52,40 +52,40 @@ func (r *process) seen(k *keyspace) *state.Keyspace {
 }
 
 // keyspaceLeft reports whether the operation's keyspace has left its placement or is about to move.
-func (o *op) hasLeft() bool {
-	if o.host == nil {
+func (o *op) keyspaceLeft() bool {
+	if o.handle == nil {
 		return false
 	}
-	s := o.at.of(o.process.in(o.at.group.id).machine())
+	s := o.placement.keyspaceOn(o.process.group(o.placement.group.id).machine())
 	return s == nil || s.Info().FrozenFor != 0
 }
 
 // retryProposal retries a rejected command at the keyspace's current placement.
-func (r *process) proposeAgain(o *op) {
-	o.waits = true
+func (r *process) retryProposal(o *op) {
+	o.retrying = true
 	var reply replica.Reply
-	r.ask(clientLane, "go on with "+o.String(), func(ctx context.Context) (err error) {
-		reply.Result, reply.Term, err = o.host.Propose(ctx, o.proposed)
+	r.requestInLane(clientLane, "go on with "+o.String(), func(ctx context.Context) (err error) {
+		reply.Result, reply.Term, err = o.handle.Propose(ctx, o.proposed)
 		return err
 	}, func(err error) {
 		switch {
 		case o.ended:
 		case err != nil:
-			r.w.end(o)
+			r.w.finishOp(o)
 		default:
-			r.took(o, reply)
+			r.completeAppliedWrite(o, reply)
 		}
 	})
 }
 
 // retryRead retries a read at the keyspace's current placement.
-func (r *process) readAgain(o *op) {
-	o.waits = true
-	r.ask(clientLane, "go on with "+o.String(), o.host.ReadBarrier, func(err error) {
+func (r *process) retryRead(o *op) {
+	o.retrying = true
+	r.requestInLane(clientLane, "go on with "+o.String(), o.handle.ReadBarrier, func(err error) {
 		switch {
 		case o.ended:
 		case err != nil:
-			r.w.end(o)
+			r.w.finishOp(o)
 		default:
 			r.read(o)
 		}
@@ -94,26 +94,26 @@ func (r *process) readAgain(o *op) {
 
 // renew sends a lease keep-alive.
 func (w *world) renew(h *clientLease) {
-	r := w.anyProcess()
+	r := w.randomProcess()
 	if r == nil {
 		return
 	}
-	do := r.first.host.RenewLease
-	if h.in != w.truth.first {
-		in := r.hostFor(h.in)
+	do := r.first.driver.RenewLease
+	if h.keyspace != w.oracle.defaultKeyspace {
+		in := r.handleFor(h.keyspace)
 		if in == nil {
 			return
 		}
 		do = in.RenewLease
 	}
-	var began clocks
-	r.ask(leaseLane, fmt.Sprintf("renew lease %x%s", h.id, h.in), func(ctx context.Context) error {
+	var began clockReadings
+	r.requestInLane(leaseLane, fmt.Sprintf("renew lease %x%s", h.id, h.keyspace), func(ctx context.Context) error {
 		began = w.readClocks()
 		_, err := do(ctx, h.id)
 		return err
 	}, func(err error) {
 		if err == nil {
-			h.promised = began
+			h.renewedAt = began
 		}
 	})
 }

@@ -31,53 +31,53 @@ var faults = []fault{
 	{"kill", 3, func(w *world, r *process) { r.crash(false) }},
 	{"stop", 1, func(w *world, r *process) { r.stop() }},
 	{"power cut at a disk operation", 4, func(w *world, r *process) { r.m.disk.CrashAfter(w.rng.IntN(25)) }},
-	{"kill at a disk operation", 4, func(w *world, r *process) { r.fs.killIn = w.rng.IntN(25) }},
-	{"long absence", 3, longAbsence},
+	{"kill at a disk operation", 4, func(w *world, r *process) { r.fs.opsUntilKill = w.rng.IntN(25) }},
+	{"long absence", 3, longDowntime},
 	{"kill at start", 2, func(w *world, r *process) { w.nemesis.killAtStart = true; r.crash(w.chance(0.5)) }},
 	{"failing sync", 2, func(w *world, r *process) { r.m.disk.FailSync(w.rng.IntN(10)) }},
 	{"full disk", 1, fullDisk},
-	{"slow disk", 1, func(w *world, r *process) { r.m.slowUntil = w.now + w.about(2*second) }},
-	{"stalling disk", 2, func(w *world, r *process) { r.m.stalledUntil = w.now + w.about(1500*millisecond) }},
+	{"slow disk", 1, func(w *world, r *process) { r.m.slowUntil = w.now + w.jitter(2*second) }},
+	{"stalling disk", 2, func(w *world, r *process) { r.m.stalledUntil = w.now + w.jitter(1500*millisecond) }},
 	{"hanging disk", 1, hangingDisk},
-	{"flipped bit", 2, rot},
-	{"lost machine", 1, lose},
-	{"empty disk", 2, emptyMember},
-	{"clock jumps", 2, jump},
-	{"clock stands still", 1, standStill},
-	{"all power", 1, allPower},
+	{"flipped bit", 2, flipBit},
+	{"lost machine", 1, loseMachine},
+	{"empty disk", 2, wipeDisk},
+	{"clock jumps", 2, jumpClock},
+	{"clock stands still", 1, freezeClock},
+	{"all power", 1, clusterPowerLoss},
 	{"isolate", 3, isolate},
 	{"split", 2, split},
-	{"one way", 3, oneWay},
-	{"one way for long", 1, oneWayForLong},
+	{"one way", 3, oneWayPartition},
+	{"one way for long", 1, longOneWayPartition},
 	{"silent peer", 2, silentPeer},
-	{"connections end", 2, func(w *world, r *process) { w.endConnections(r.m) }},
-	{"mend", 4, func(w *world, r *process) { w.mend() }},
-	{"pause", 3, func(w *world, r *process) { r.m.pausedUntil = w.now + w.about(1500*millisecond) }},
+	{"connections end", 2, func(w *world, r *process) { w.closeConnections(r.m) }},
+	{"mend", 4, func(w *world, r *process) { w.healPartitions() }},
+	{"pause", 3, func(w *world, r *process) { r.m.pausedUntil = w.now + w.jitter(1500*millisecond) }},
 	{"lost connection", 2, func(w *world, r *process) { r.connectionClosed(r.first.replica.Status().Leader) }},
-	{"transfer", 3, handOver},
+	{"transfer", 3, transferLeadership},
 	{"members", 6, func(w *world, r *process) { w.changeMembers() }},
 	{"compact", 3, compact},
 	{"slow apply", 3, slowApply},
-	{"snapshot soon", 2, func(w *world, r *process) { r.groups[w.rng.IntN(len(r.groups))].wake(upkeepOwner) }},
+	{"snapshot soon", 2, func(w *world, r *process) { r.groups[w.rng.IntN(len(r.groups))].wake(maintenanceLoop) }},
 }
 
 // nemesisID takes the place of a client ID in the parts that are faults.
-const theNemesis = -1
+const nemesisID = -1
 
-func (w *world) beginNemesis() {
+func (w *world) startNemesis() {
 	w.nemesis.rng = rand.New(rand.NewPCG(w.seed, 999))
-	w.after(w.about(2*second), w.harm)
+	w.after(w.jitter(2*second), w.injectRandomFault)
 }
 
-func (w *world) harm() {
-	if w.calm {
+func (w *world) injectRandomFault() {
+	if w.healing {
 		return
 	}
 	n := &w.nemesis
-	w.after(min(int64(n.rng.ExpFloat64()*float64(w.p.interval)), 20*w.p.interval)+millisecond, w.harm)
+	w.after(min(int64(n.rng.ExpFloat64()*float64(w.p.faultInterval)), 20*w.p.faultInterval)+millisecond, w.injectRandomFault)
 	n.count++
-	if fault, ok := w.chooseFault(); ok && !w.left(theNemesis, n.count) {
-		w.do(fault)
+	if fault, ok := w.chooseFault(); ok && !w.shouldOmit(nemesisID, n.count) {
+		w.injectFault(fault)
 	}
 }
 
@@ -98,8 +98,8 @@ func (w *world) chooseFault() (fault, bool) {
 	return fault{}, false
 }
 
-func (w *world) do(d fault) {
-	r := w.anyProcess()
+func (w *world) injectFault(d fault) {
+	r := w.randomProcess()
 	if w.chance(0.3) {
 		if l := w.leader(); l != nil {
 			r = l
@@ -113,24 +113,24 @@ func (w *world) do(d fault) {
 	d.do(w, r)
 }
 
-// longAbsence stops a member for a long time, in which the cluster may change.
-func longAbsence(w *world, r *process) {
-	r.m.awayUntil = w.now + w.between(3*second, 15*second)
+// longDowntime stops a member for a long time, in which the cluster may change.
+func longDowntime(w *world, r *process) {
+	r.m.downUntil = w.now + w.between(3*second, 15*second)
 	r.crash(w.chance(0.5))
 }
 
 func fullDisk(w *world, r *process) {
 	m := r.m
-	m.room = w.rng.IntN(20 << 10)
-	w.after(w.about(3*second), func() { m.room = noLimit })
+	m.freeBytes = w.rng.IntN(20 << 10)
+	w.after(w.jitter(3*second), func() { m.freeBytes = noLimit })
 }
 
 // slowApply stalls apply in one of a member's groups, so that it lags behind the other groups.
 func slowApply(w *world, r *process) {
-	r.groups[w.rng.IntN(len(r.groups))].idleUntil = w.now + w.about(3*second)
+	r.groups[w.rng.IntN(len(r.groups))].applyStalledUntil = w.now + w.jitter(3*second)
 }
 
-func allPower(w *world, _ *process) {
+func clusterPowerLoss(w *world, _ *process) {
 	for _, m := range w.members {
 		if m.process != nil {
 			m.process.crash(true)
@@ -161,7 +161,7 @@ func split(w *world, _ *process) {
 }
 
 // oneWayPartition cuts some or all of a member's links in one direction.
-func oneWay(w *world, r *process) {
+func oneWayPartition(w *world, r *process) {
 	deaf, one := w.chance(0.5), w.chance(0.5)
 	for _, m := range w.members {
 		if one && w.chance(0.5) {
@@ -175,8 +175,8 @@ func oneWay(w *world, r *process) {
 	}
 }
 
-func handOver(w *world, _ *process) {
-	g := w.leaderOf(w.truth.groups[w.rng.IntN(len(w.truth.groups))].id)
+func transferLeadership(w *world, _ *process) {
+	g := w.leaderOf(w.oracle.groups[w.rng.IntN(len(w.oracle.groups))].id)
 	if g == nil {
 		return
 	}
@@ -185,8 +185,8 @@ func handOver(w *world, _ *process) {
 }
 
 func compact(w *world, r *process) {
-	k := w.anyKeyspace(w.rng)
-	s := r.find(k)
+	k := w.randomKeyspace(w.rng)
+	s := r.findKeyspace(k)
 	if s == nil {
 		return
 	}
@@ -194,8 +194,8 @@ func compact(w *world, r *process) {
 	if rev < 1 {
 		return
 	}
-	w.call(r, other(k, command(w, state.KindCompact, &pb.CompactionRequest{Revision: rev}), func(o *op) {
-		if o.known && o.did {
+	w.submit(r, newOtherOp(k, command(w, state.KindCompact, &pb.CompactionRequest{Revision: rev}), func(o *op) {
+		if o.outcomeKnown && o.succeeded {
 			w.stats[compactionsCount]++
 		}
 	}))

@@ -22,60 +22,60 @@ type network struct {
 	broken map[link]brokenLink
 	// established has the connections that were made so far. A process announces its peer URLs when it
 	// connects.
-	met map[meeting]bool
+	established map[connection]bool
 	// healedAt is when partitions were last healed.
-	mended int64
+	healedAt int64
 	// snapshotDelay is added to the transfer time of each snapshot.
-	snapshotTime int64
-	calls        calls
+	snapshotDelay int64
+	calls         peerCalls
 }
 
 // connection is a connection from one process to another.
-type meeting struct{ from, to *process }
+type connection struct{ from, to *process }
 
-func (w *world) mend() {
+func (w *world) healPartitions() {
 	clear(w.net.cut)
-	w.net.mended = w.now
+	w.net.healedAt = w.now
 }
 
 func (w *world) connected(from, to uint64) bool {
-	return !w.net.cut[link{from, to}] && w.breakage(from, to) == 0
+	return !w.net.cut[link{from, to}] && w.linkFault(from, to) == 0
 }
 
 // dropsMessage decides whether a message that is sent now is lost.
-func (w *world) lost(from, to uint64) bool {
-	return !w.connected(from, to) || (!w.calm && w.chance(w.p.drop))
+func (w *world) dropsMessage(from, to uint64) bool {
+	return !w.connected(from, to) || (!w.healing && w.chance(w.p.dropRate))
 }
 
-func (w *world) travelTime() int64 {
-	d := w.about(w.p.delay) + 50
-	if !w.calm && w.chance(w.p.late) {
-		d += w.about(w.p.delay * 50)
+func (w *world) messageLatency() int64 {
+	d := w.jitter(w.p.delay) + 50
+	if !w.healing && w.chance(w.p.lateRate) {
+		d += w.jitter(w.p.delay * 50)
 	}
 	return d
 }
 
 // simTransport simulates peer.Transport. It reaches only the members whose addresses it was given.
-type hostPeers struct{ g *groupHost }
+type simTransport struct{ g *groupDriver }
 
-func (p hostPeers) SetPeers(urls map[uint64][]string) { p.g.r.urls = urls }
+func (p simTransport) SetPeers(urls map[uint64][]string) { p.g.r.urls = urls }
 
 // Connected returns since when the two processes have been connected, or the zero time.
-func (p hostPeers) Connected(id uint64) time.Time {
+func (p simTransport) Connected(id uint64) time.Time {
 	r := p.g.r
 	w, other := r.w, r.w.member(id)
-	if !r.reaches(id) || other == nil || other.process == nil || !w.connected(r.m.id, id) || !w.connected(id, r.m.id) {
+	if !r.knowsAddress(id) || other == nil || other.process == nil || !w.connected(r.m.id, id) || !w.connected(id, r.m.id) {
 		return time.Time{}
 	}
-	since := max(r.began, other.process.began, w.net.mended, r.m.connectedAgain, other.connectedAgain)
+	since := max(r.began, other.process.began, w.net.healedAt, r.m.reconnectedAt, other.reconnectedAt)
 	return r.m.time().Add(-time.Duration(w.now-since) * time.Microsecond)
 }
 
 // Members requests the member list from each member whose address is known.
-func (p hostPeers) Members(context.Context) (map[uint64][]string, error) {
+func (p simTransport) Members(context.Context) (map[uint64][]string, error) {
 	r, members := p.g.r, map[uint64][]string{}
 	for _, id := range slices.Sorted(maps.Keys(r.urls)) {
-		wait := 2 * r.w.travelTime()
+		wait := 2 * r.w.messageLatency()
 		if r.w.isSilent(r.m.id, id) {
 			wait = silentTimeout
 		}
@@ -83,7 +83,7 @@ func (p hostPeers) Members(context.Context) (map[uint64][]string, error) {
 			return nil, err
 		}
 		other := r.w.member(id)
-		if !r.reaches(id) || other == nil || other.process == nil || r.w.lost(r.m.id, id) || r.w.lost(id, r.m.id) || r.w.planted == plantStrangers {
+		if !r.knowsAddress(id) || other == nil || other.process == nil || r.w.dropsMessage(r.m.id, id) || r.w.dropsMessage(id, r.m.id) || r.w.bug == bugNoPeerDiscovery {
 			continue
 		}
 		for _, m := range other.process.first.machine().Members() {
@@ -97,30 +97,30 @@ func (p hostPeers) Members(context.Context) (map[uint64][]string, error) {
 func addressOf(id uint64) string { return fmt.Sprintf("http://m%d", id) }
 
 // knowsAddress reports whether the process knows a member's peer URL.
-func (r *process) reaches(id uint64) bool { return slices.Contains(r.urls[id], addressOf(id)) }
+func (r *process) knowsAddress(id uint64) bool { return slices.Contains(r.urls[id], addressOf(id)) }
 
-func (p hostPeers) Send(messages []*raftpb.Message) {
+func (p simTransport) Send(messages []*raftpb.Message) {
 	g, r := p.g, p.g.r
 	w := r.w
 	w.letRequestsRun() // A read may have completed, and Raft accepts new proposals next.
 	for _, m := range messages {
 		g.checkSent(m)
 		to := m.GetTo()
-		if !r.reaches(to) || g.clings(m) {
+		if !r.knowsAddress(to) || g.suppressesTransfer(m) {
 			continue
 		}
 		b, err := proto.Marshal(m)
 		if err != nil {
 			w.failf("encode a message: %v", err)
 		}
-		if w.lost(r.m.id, to) {
-			p.noteLost(m)
+		if w.dropsMessage(r.m.id, to) {
+			p.reportLost(m)
 			continue
 		}
-		w.after(w.travelTime(), func() { w.deliver(g, to, b) })
-		mayDouble := m.GetType() != raftpb.MsgProp || w.planted == plantDoubleProposal
-		if !w.calm && mayDouble && w.chance(w.p.double) {
-			w.after(w.travelTime(), func() { w.deliver(g, to, b) })
+		w.after(w.messageLatency(), func() { w.deliver(g, to, b) })
+		mayDouble := m.GetType() != raftpb.MsgProp || w.bug == bugDuplicateProposal
+		if !w.healing && mayDouble && w.chance(w.p.duplicateRate) {
+			w.after(w.messageLatency(), func() { w.deliver(g, to, b) })
 		}
 	}
 }
@@ -136,11 +136,11 @@ func (w *world) connectionsClosed(id uint64) {
 
 // connectionClosed notifies the process that a peer's process has exited, or appears to have.
 func (r *process) connectionClosed(id uint64) {
-	r.after(r.w.travelTime(), func() { r.all.ProcessExited(id) })
+	r.after(r.w.messageLatency(), func() { r.all.ProcessExited(id) })
 }
 
 // checkSent checks invariant 3: a message to a peer relies only on state that is durable.
-func (g *groupHost) checkSent(m *raftpb.Message) {
+func (g *groupDriver) checkSent(m *raftpb.Message) {
 	w, hard, last := g.r.w, &g.durable.hard, g.log().LastIndex()
 	switch {
 	case m.GetReject() || hard.GetTerm() > m.GetTerm():
@@ -159,25 +159,25 @@ func (g *groupHost) checkSent(m *raftpb.Message) {
 }
 
 // establish gives a process the peer URLs of another process that connects to it.
-func (w *world) meet(from, to *process) {
-	if m := (meeting{from, to}); from != nil && !w.net.met[m] {
-		w.net.met[m] = true
-		to.noteCaller(from.m.id)
-		if w.planted != plantStrangers {
-			to.first.host.LearnURLs(from.m.id, []string{addressOf(from.m.id)})
+func (w *world) establish(from, to *process) {
+	if m := (connection{from, to}); from != nil && !w.net.established[m] {
+		w.net.established[m] = true
+		to.recordCaller(from.m.id)
+		if w.bug != bugNoPeerDiscovery {
+			to.first.driver.LearnURLs(from.m.id, []string{addressOf(from.m.id)})
 		}
 	}
 }
 
 // deliver delivers a Raft message to the same group on another member.
-func (w *world) deliver(sender *groupHost, to uint64, b []byte) {
+func (w *world) deliver(sender *groupDriver, to uint64, b []byte) {
 	from := sender.r.m.id
 	target := w.member(to)
 	if target == nil || target.process == nil || !w.connected(from, to) {
 		return
 	}
 	r := target.process
-	if r.first.host.RejectsAsRemoved(from) {
+	if r.first.driver.RejectsAsRemoved(from) {
 		// The sender is told that it was removed, and stops permanently.
 		if s := w.member(from); s != nil && s.process != nil {
 			s.process.removedByPeers()
@@ -188,11 +188,11 @@ func (w *world) deliver(sender *groupHost, to uint64, b []byte) {
 	if err := proto.Unmarshal(b, m); err != nil {
 		w.failf("decode a message: %v", err)
 	}
-	w.tracef("%s receives %s of %d, term %d, index %d, %d entries", nameIn(to, sender.id), m.GetType(), from, m.GetTerm(), m.GetIndex(), len(m.GetEntries()))
+	w.tracef("%s receives %s of %d, term %d, index %d, %d entries", memberLabel(to, sender.id), m.GetType(), from, m.GetTerm(), m.GetIndex(), len(m.GetEntries()))
 	r.run(func() {
-		w.meet(w.member(from).process, r)
-		if g := r.in(sender.id); g != nil { // Otherwise the message is dropped, and Raft retries.
-			g.host.Receive(m)
+		w.establish(w.member(from).process, r)
+		if g := r.group(sender.id); g != nil { // Otherwise the message is dropped, and Raft retries.
+			g.driver.Receive(m)
 		}
 	})
 }

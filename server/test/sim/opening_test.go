@@ -23,7 +23,7 @@ import (
 // This file simulates the startup of a process, up to running its drivers, as package node does it.
 
 // discardLogger is the members' logger.
-var quiet = slog.New(slog.DiscardHandler)
+var discardLogger = slog.New(slog.DiscardHandler)
 
 // open opens the WAL and the first group's state machine, and creates the group's driver. An initial member
 // bootstraps its state on the first start.
@@ -40,15 +40,15 @@ func (r *process) open() error {
 	if err := r.openLog(); err != nil {
 		return err
 	}
-	g := r.newHost(firstGroup)
+	g := r.newGroupDriver(firstGroup)
 	r.first, r.all = g, driver.NewGroups(r.openGroup)
 	if err := g.openState(state.Options{}); err != nil {
 		return err
 	}
-	r.newcomer = !ready && r.m.first != nil && r.w.planted != plantUnasked
-	r.m.awaitsPeers = r.newcomer
-	if !ready && r.m.first != nil {
-		if err := g.bootstrap(r.m.first); err != nil {
+	r.needsAdmission = !ready && r.m.initialCluster != nil && r.w.bug != bugNoAdmission
+	r.m.awaitsAdmission = r.needsAdmission
+	if !ready && r.m.initialCluster != nil {
+		if err := g.bootstrap(r.m.initialCluster); err != nil {
 			return err
 		}
 	}
@@ -59,10 +59,10 @@ func (r *process) open() error {
 		starts = uint64(r.w.rng.Uint32()) << 32 // The disk may be empty because of data loss.
 	}
 	r.incarnation = starts + 1
-	if r.w.planted == plantSameIdentity {
+	if r.w.bug == bugSameIncarnation {
 		r.incarnation = 1
 	}
-	if err := r.writeMarker(!r.newcomer); err != nil {
+	if err := r.writeMarker(!r.needsAdmission); err != nil {
 		return err
 	}
 	g.hub = watch.NewHub(g.source(g.opened), watch.Options{OutboxEvents: r.w.p.outboxEvents, ReplayBytes: r.w.p.replayBytes})
@@ -87,10 +87,10 @@ func (r *process) writeMarker(ready bool) error {
 
 func (r *process) openLog() (err error) {
 	w := r.w
-	r.forge()
+	r.forgeWALChecksums()
 	r.log, err = wal.Open(wal.Options{
 		FS: r.fs, Dir: logDir, SegmentSizeBytes: w.p.segmentBytes, CacheBytes: w.p.cacheBytes,
-		Rand: salt{w},
+		Rand: saltReader{w},
 	})
 	if err != nil {
 		return fmt.Errorf("open the log: %w", err)
@@ -99,40 +99,40 @@ func (r *process) openLog() (err error) {
 }
 
 // saltReader is the seeded source of randomness for a member's WAL.
-type salt struct{ w *world }
+type saltReader struct{ w *world }
 
-func (s salt) Read(b []byte) (int, error) {
+func (s saltReader) Read(b []byte) (int, error) {
 	for i := range b {
 		b[i] = byte(s.w.rng.Uint32())
 	}
 	return len(b), nil
 }
 
-func (r *process) newHost(id state.GroupID) *groupHost {
-	return &groupHost{r: r, id: id, durable: r.m.durableOf(id), truth: r.w.truth.group(id)}
+func (r *process) newGroupDriver(id state.GroupID) *groupDriver {
+	return &groupDriver{r: r, id: id, durable: r.m.durableOf(id), oracle: r.w.oracle.group(id)}
 }
 
 // openState opens the engine and the state of the group.
-func (g *groupHost) openState(o state.Options) (err error) {
+func (g *groupDriver) openState(o state.Options) (err error) {
 	r := g.r
 	if g.engines, o.Engine, err = replica.OpenEngines(r.fs, groupDir(g.id), checkedOpener{memory.Opener{FS: r.fs}, g}); err != nil {
 		return err
 	}
-	g.forgeImage(o.Engine)
-	o.Engine.(*checkedEngine).use()
+	g.forgeIndexCheckpoint(o.Engine)
+	o.Engine.(*checkedEngine).enableChecks()
 	o.Group = g.id
 	if g.opened, err = g.engines.OpenState(o); err != nil {
 		return fmt.Errorf("open the state: %w", err)
 	}
-	return g.checkImaged(o.Engine)
+	return g.checkIndexCheckpoint(o.Engine)
 }
 
 // checkIndexCheckpoint compares an index that was loaded from a checkpoint with one rebuilt from the rows.
-func (g *groupHost) checkImaged(e engine.Engine) error {
+func (g *groupDriver) checkIndexCheckpoint(e engine.Engine) error {
 	if g.opened.CheckpointIndex() == 0 {
 		return nil
 	}
-	g.r.w.stats[imagesCount]++
+	g.r.w.stats[checkpointsCount]++
 	kv, err := mvcc.Open(e, g.id.Prefix())
 	if err != nil {
 		return err
@@ -171,8 +171,8 @@ func (r *process) openMissing() {
 
 // openGroup opens an additional group and starts its driver.
 func (r *process) openGroup(i state.GroupInfo) (*driver.Driver, error) {
-	g := r.newHost(i.ID)
-	g.known = r.first.machine().ConfState()
+	g := r.newGroupDriver(i.ID)
+	g.confAtOpen = r.first.machine().ConfState()
 	if err := g.openState(state.Options{FirstGroupMachine: r.first.machine}); err != nil {
 		return nil, err
 	}
@@ -193,13 +193,13 @@ func (r *process) openGroup(i state.GroupInfo) (*driver.Driver, error) {
 		return nil, err
 	}
 	r.w.tracef("%s opens the group, applied %d, log %d–%d", g, g.appliedIndex, g.log().FirstIndex(), g.log().LastIndex())
-	g.begin()
-	return g.host.Driver, nil
+	g.startTicking()
+	return g.driver.Driver, nil
 }
 
 // join bootstraps a group that is new on this member, if the member is one of the group's initial members.
 // Any other member receives its state from the group's leader.
-func (g *groupHost) join(first []state.Member) error {
+func (g *groupDriver) join(first []state.Member) error {
 	log := g.log()
 	applied, _ := g.opened.Applied()
 	began := slices.ContainsFunc(first, func(m state.Member) bool { return m.ID == g.r.m.id })
@@ -209,20 +209,20 @@ func (g *groupHost) join(first []state.Member) error {
 	case applied == 0:
 		return g.bootstrap(first)
 	}
-	return g.beginLog()
+	return g.initLog()
 }
 
 // bootstrap writes the state that all initial members of the group start with.
-func (g *groupHost) bootstrap(first []state.Member) error {
+func (g *groupDriver) bootstrap(first []state.Member) error {
 	if err := g.opened.Bootstrap(clusterID, first); err != nil {
 		return err
 	}
 	g.durable.flushedIndex, _ = g.opened.Applied()
-	return g.beginLog()
+	return g.initLog()
 }
 
 // initLog positions the empty Raft log after the initial state.
-func (g *groupHost) beginLog() error {
+func (g *groupDriver) initLog() error {
 	index, term := g.opened.Applied()
 	return g.r.log.Append([]wal.Write{{
 		Group:     g.log().ID(),
@@ -232,7 +232,7 @@ func (g *groupHost) beginLog() error {
 }
 
 // recover reconciles the Raft log with the state machine, and checks that nothing durable is missing.
-func (g *groupHost) recover() error {
+func (g *groupDriver) recover() error {
 	g.checkRecovered()
 	applied, _ := g.opened.Applied() // Everything in a newly opened engine is durable.
 	g.durable.flushedIndex = max(g.durable.flushedIndex, applied)
@@ -245,7 +245,7 @@ func (g *groupHost) recover() error {
 }
 
 // checkRecovered checks that everything that was durable has survived the restart.
-func (g *groupHost) checkRecovered() {
+func (g *groupDriver) checkRecovered() {
 	w, d := g.r.w, g.durable
 	applied, _ := g.opened.Applied()
 	if applied < d.flushedIndex {
@@ -264,7 +264,7 @@ func (g *groupHost) checkRecovered() {
 }
 
 // start creates the driver in manual mode, in which the world runs its steps.
-func (g *groupHost) start() error {
+func (g *groupDriver) start() error {
 	r := g.r
 	g.appliedIndex, _ = g.opened.Applied()
 	h, err := driver.New(g.config())
@@ -275,8 +275,8 @@ func (g *groupHost) start() error {
 	if g.id == firstGroup && g.appliedIndex == 0 {
 		contacts = r.m.contacts
 	}
-	g.host, err = h.StartManually(hostPeers{g}, contacts)
-	g.replica = g.host.Replica()
+	g.driver, err = h.StartManually(simTransport{g}, contacts)
+	g.replica = g.driver.Replica()
 	r.groups = append(r.groups, g)
 	return err
 }

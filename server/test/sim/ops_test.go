@@ -19,7 +19,7 @@ const maxKeys = 5
 func keyName(k int) string { return fmt.Sprintf("k%d", k) }
 
 // kvs has the value of each key. A missing key has an empty value.
-type kvs [maxKeys]guess
+type kvs [maxKeys]observedValue
 
 type opKind uint8
 
@@ -48,58 +48,58 @@ type pair struct {
 // wrote a value is equivalent; target selects which field is compared.
 type compare struct {
 	key    int
-	guess  guess
+	want   observedValue
 	target int
 }
 
 // op is an operation of a client in a keyspace. It writes if all compares succeed. It may also read.
 type op struct {
-	in       *keyspace
-	kind     opKind
-	compares []compare
-	writes   []pair
-	reads    []int
-	nested   bool          // the writes are in a nested transaction
-	own      state.Command // only for opOther
+	keyspace     *keyspace
+	kind         opKind
+	compares     []compare
+	writes       []pair
+	reads        []int
+	nested       bool          // the writes are in a nested transaction
+	otherCommand state.Command // only for opOther
 	// needsSpace is set if the NOSPACE alarm rejects the command.
-	adds bool
+	needsSpace bool
 
 	process *process
 	// handle is the keyspace's handle, or nil for the default keyspace. placement is where the keyspace was
 	// when the operation was submitted. retrying is set once a request has taken over the operation to retry
 	// it.
-	host     *driver.Keyspace
-	at       *place
-	waits    bool
-	proposed state.Command
-	waiter   *replica.Waiter
-	read     <-chan error
+	handle    *driver.Keyspace
+	placement *placement
+	retrying  bool
+	proposed  state.Command
+	waiter    *replica.Waiter
+	read      <-chan error
 	// minRev is the highest revision that any client had seen under the keyspace's name when the operation
 	// was submitted, and minIndex is the highest index of an acknowledged write.
-	floor      int64
-	floorIndex uint64
+	minRev   int64
+	minIndex uint64
 	// minTerm is the highest term in a write response when the operation was submitted.
-	floorTerm uint64
+	minTerm   uint64
 	call, ret int64
 	// timeout is how long the client waits, or 0 for requestTimeout. timedOutAt is when it stopped waiting.
-	limit, gaveUp int64
-	ended         bool
+	timeout, timedOutAt int64
+	ended               bool
 	// rejected is set if the keyspace does not exist or is full.
-	refused bool
+	rejected bool
 	// outcomeKnown is set if the client got a response, which the following fields describe.
-	known       bool
-	err         error // only for opOther
-	rev         int64
-	index, term uint64
-	did         bool // the write took effect
-	got         kvs
-	then        func(*op)
+	outcomeKnown bool
+	err          error // only for opOther
+	rev          int64
+	index, term  uint64
+	succeeded    bool // the write took effect
+	got          kvs
+	onDone       func(*op)
 }
 
 func (o *op) String() string {
 	s := o.kind.String()
 	for _, c := range o.compares {
-		s += fmt.Sprintf(" %s=%q?", keyName(c.key), c.guess.value)
+		s += fmt.Sprintf(" %s=%q?", keyName(c.key), c.want.value)
 	}
 	for _, p := range o.writes {
 		s += fmt.Sprintf(" %s:=%q", keyName(p.key), p.value)
@@ -107,18 +107,20 @@ func (o *op) String() string {
 	for _, k := range o.reads {
 		s += " " + keyName(k)
 	}
-	return s + o.in.String()
+	return s + o.keyspace.String()
 }
 
 // isReadOnly reports whether the operation only reads, and therefore uses ReadIndex.
-func (o *op) reading() bool { return o.kind == opGet || o.kind == opRange }
+func (o *op) isReadOnly() bool { return o.kind == opGet || o.kind == opRange }
 
 // returnsValues reports whether the response contains the values that were read.
-func (o *op) sees() bool { return o.reading() || o.kind == opTxn || (o.kind == opSwap && !o.did) }
+func (o *op) returnsValues() bool {
+	return o.isReadOnly() || o.kind == opTxn || (o.kind == opSwap && !o.succeeded)
+}
 
 // newOtherOp returns an operation that is not recorded in the history.
-func other(in *keyspace, c state.Command, then func(*op)) *op {
-	return &op{in: in, kind: opOther, own: c, then: then}
+func newOtherOp(in *keyspace, c state.Command, then func(*op)) *op {
+	return &op{keyspace: in, kind: opOther, otherCommand: c, onDone: then}
 }
 
 func (o *op) rangeRequest() *pb.RangeRequest {
@@ -131,8 +133,8 @@ func (o *op) rangeRequest() *pb.RangeRequest {
 // command returns the command that the operation proposes.
 func (o *op) command(w *world) state.Command {
 	c := o.request(w)
-	c.Keyspace = o.at.id
-	o.adds = c.Kind == state.KindPut || c.Kind == state.KindTxn || c.Kind == state.KindLeaseGrant
+	c.Keyspace = o.placement.id
+	o.needsSpace = c.Kind == state.KindPut || c.Kind == state.KindTxn || c.Kind == state.KindLeaseGrant
 	return c
 }
 
@@ -144,20 +146,20 @@ func (o *op) request(w *world) state.Command {
 		return command(w, state.KindDeleteRange, o.writes[0].request().GetRequestDeleteRange())
 	case opSwap, opTxn:
 		t := o.transaction()
-		if w.planted == plantStaleCompare {
-			judgeEarly(o, t)
+		if w.bug == bugStaleCompare {
+			evaluateComparesEarly(o, t)
 		}
 		return command(w, state.KindTxn, t)
 	}
-	return o.own
+	return o.otherCommand
 }
 
 // evaluateComparesEarly implements bugStaleCompare. It evaluates the compares against the applied state of
 // the member that received the request, and proposes only the result.
-func judgeEarly(o *op, t *pb.TxnRequest) {
+func evaluateComparesEarly(o *op, t *pb.TxnRequest) {
 	hold := true
 	for _, c := range o.compares {
-		s := o.process.seen(o.in)
+		s := o.process.clientView(o.keyspace)
 		if s == nil {
 			return
 		}
@@ -166,7 +168,7 @@ func judgeEarly(o *op, t *pb.TxnRequest) {
 		if err == nil && len(res.Kvs) > 0 {
 			value = string(res.Kvs[0].Value)
 		}
-		hold = hold && value == c.guess.value
+		hold = hold && value == c.want.value
 	}
 	t.Compare = nil
 	if !hold {
@@ -204,16 +206,16 @@ func (p pair) request() *pb.RequestOp {
 func (c compare) request() *pb.Compare {
 	p := &pb.Compare{Key: []byte(keyName(c.key))}
 	switch {
-	case c.guess.value == "" && c.target == 0:
+	case c.want.value == "" && c.target == 0:
 		p.Target, p.TargetUnion = pb.Compare_VERSION, &pb.Compare_Version{}
-	case c.guess.value == "" && c.target == 1:
+	case c.want.value == "" && c.target == 1:
 		p.Target, p.TargetUnion = pb.Compare_CREATE, &pb.Compare_CreateRevision{}
-	case c.guess.value == "":
+	case c.want.value == "":
 		p.Target, p.TargetUnion = pb.Compare_MOD, &pb.Compare_ModRevision{}
 	case c.target == 2:
-		p.Target, p.TargetUnion = pb.Compare_MOD, &pb.Compare_ModRevision{ModRevision: c.guess.rev}
+		p.Target, p.TargetUnion = pb.Compare_MOD, &pb.Compare_ModRevision{ModRevision: c.want.rev}
 	default:
-		p.Target, p.TargetUnion = pb.Compare_VALUE, &pb.Compare_Value{Value: []byte(c.guess.value)}
+		p.Target, p.TargetUnion = pb.Compare_VALUE, &pb.Compare_Value{Value: []byte(c.want.value)}
 	}
 	return p
 }
@@ -224,11 +226,11 @@ func (w *world) checkHistory(in *keyspace) {
 	parts := map[int][]porcupine.Operation{}
 	for _, o := range in.history {
 		ret := o.ret
-		if !o.known {
+		if !o.outcomeKnown {
 			// A write with an unknown outcome took effect no later than when a member first applied it. If no
 			// member did, it had no effect, and omitting it shortens the search.
 			applied, ok := w.appliedAt(o)
-			if o.reading() || !ok {
+			if o.isReadOnly() || !ok {
 				continue
 			}
 			ret = max(applied, o.call+1)
@@ -243,9 +245,9 @@ func (w *world) checkHistory(in *keyspace) {
 			parts[part] = append(parts[part], porcupine.Operation{Input: o, Call: o.call, Output: o, Return: ret})
 		}
 	}
-	model := porcupine.Model{Init: func() any { return in.imported }, Step: step}
+	model := porcupine.Model{Init: func() any { return in.imported }, Step: modelStep}
 	for part := range maxKeys {
-		switch porcupine.CheckOperationsTimeout(model, parts[part], checkTime) {
+		switch porcupine.CheckOperationsTimeout(model, parts[part], porcupineTimeout) {
 		case porcupine.Illegal:
 			w.failf("the history of key %d%s is not linearizable (all keys: %v)", part, in, w.p.txns)
 		case porcupine.Unknown:
@@ -260,24 +262,24 @@ func (w *world) checkHistory(in *keyspace) {
 func (w *world) appliedAt(o *op) (stamp int64, ok bool) {
 	for _, p := range o.writes {
 		if p.value != "" {
-			stamp = w.truth.values[p.value]
+			stamp = w.oracle.values[p.value]
 			return stamp, stamp != 0
 		}
 	}
-	return math.MaxInt64, len(o.writes) > 0 && o.in.unclaimed(o.writes[0].key)
+	return math.MaxInt64, len(o.writes) > 0 && o.keyspace.hasUnexplainedDelete(o.writes[0].key)
 }
 
 // hasUnexplainedDelete reports whether a key was deleted by an operation whose outcome is unknown.
-func (k *keyspace) unclaimed(key int) bool {
+func (k *keyspace) hasUnexplainedDelete(key int) bool {
 	claimed := map[int64]bool{}
 	for _, o := range k.history {
 		for _, p := range o.writes {
-			if o.known && o.did && p == (pair{key, ""}) {
+			if o.outcomeKnown && o.succeeded && p == (pair{key, ""}) {
 				claimed[o.rev] = true
 			}
 		}
 	}
-	return slices.ContainsFunc(k.versions[keyName(key)], func(v version) bool { return v.gone && !claimed[v.rev] })
+	return slices.ContainsFunc(k.versions[keyName(key)], func(v version) bool { return v.deleted && !claimed[v.rev] })
 }
 
 func (o *op) keys() []int {
@@ -289,11 +291,11 @@ func (o *op) keys() []int {
 }
 
 // modelStep is the step function of the Porcupine model of a keyspace.
-func step(state, input, _ any) (bool, any) {
+func modelStep(state, input, _ any) (bool, any) {
 	before, o := state.([maxKeys]string), input.(*op)
 	hold := true
 	for _, c := range o.compares {
-		hold = hold && before[c.key] == c.guess.value
+		hold = hold && before[c.key] == c.want.value
 	}
 	after := before
 	if hold {
@@ -301,17 +303,17 @@ func step(state, input, _ any) (bool, any) {
 			after[p.key] = p.value
 		}
 	}
-	return !o.known || o.fits(before, after, hold), after
+	return !o.outcomeKnown || o.matches(before, after, hold), after
 }
 
 // matches reports whether the response is consistent with the states before and after the operation.
-func (o *op) fits(before, after [maxKeys]string, hold bool) bool {
+func (o *op) matches(before, after [maxKeys]string, hold bool) bool {
 	switch {
 	case o.kind == opDelete:
-		return o.did == (before[o.writes[0].key] != "")
-	case len(o.writes) > 0 && o.did != hold:
+		return o.succeeded == (before[o.writes[0].key] != "")
+	case len(o.writes) > 0 && o.succeeded != hold:
 		return false
-	case !o.sees():
+	case !o.returnsValues():
 		return true
 	}
 	for _, k := range o.reads {

@@ -17,13 +17,13 @@ import (
 // through it, and implements the injected bugs of that layer.
 
 // simRuntime implements driver.Runtime with the member's clock, and with tasks instead of goroutines.
-type hostRuntime struct{ r *process }
+type simRuntime struct{ r *process }
 
-func (t hostRuntime) Now() time.Time { return t.r.m.time() }
+func (t simRuntime) Now() time.Time { return t.r.m.time() }
 
-func (t hostRuntime) Go(do func()) { t.r.spawn(do) }
+func (t simRuntime) Go(do func()) { t.r.spawn(do) }
 
-func (t hostRuntime) Wait(_ context.Context, c <-chan struct{}) error {
+func (t simRuntime) Wait(_ context.Context, c <-chan struct{}) error {
 	for {
 		select {
 		case <-c:
@@ -37,19 +37,19 @@ func (t hostRuntime) Wait(_ context.Context, c <-chan struct{}) error {
 }
 
 // checkedLog wraps the WAL and records what is durable.
-type hostLog struct {
+type checkedLog struct {
 	*wal.Log
-	g *groupHost
+	g *groupDriver
 	// held has the writes that bugAckBeforeSync has acknowledged but not yet performed.
 	held []wal.Write
 }
 
-func (l *hostLog) Append(writes []wal.Write) error {
+func (l *checkedLog) Append(writes []wal.Write) error {
 	g, w := l.g, l.g.r.w
 	for i := range writes {
-		writes[i] = w.faulty(writes[i])
+		writes[i] = w.injectLogBugs(writes[i])
 	}
-	if w.planted == plantAckBeforeSync {
+	if w.bug == bugAckBeforeSync {
 		writes, l.held = l.held, writes
 	}
 	if err := g.r.append(writes); err != nil {
@@ -67,7 +67,7 @@ func (l *hostLog) Append(writes []wal.Write) error {
 	return nil
 }
 
-func (l *hostLog) TryAppend(writes []wal.Write) (done bool, err error) {
+func (l *checkedLog) TryAppend(writes []wal.Write) (done bool, err error) {
 	if l.g.r.appending {
 		return false, nil
 	}
@@ -75,35 +75,35 @@ func (l *hostLog) TryAppend(writes []wal.Write) (done bool, err error) {
 }
 
 // checkedApplier compares what a member applies with what other members have applied.
-type hostApplier struct {
+type checkedApplier struct {
 	driver.Applier
-	g *groupHost
+	g *groupDriver
 }
 
-func (a hostApplier) Apply(entries *replica.Apply) (replica.Applied, error) {
+func (a checkedApplier) Apply(entries *replica.Apply) (replica.Applied, error) {
 	g, w := a.g, a.g.r.w
-	g.truth.applying(g, entries)
-	done, err := a.Applier.Apply(w.altered(w.reordered(entries)))
+	g.oracle.beforeApply(g, entries)
+	done, err := a.Applier.Apply(w.alterCommands(w.injectReorder(entries)))
 	w.letRequestsRun()
 	if err != nil {
 		return done, err
 	}
 	w.tracef("%s applied up to %d, revision %d", g, done.Index, g.machine().KV().Rev())
-	g.truth.applied(g, termsOf(entries), done)
+	g.oracle.afterApply(g, termsOf(entries), done)
 	g.appliedIndex = done.Index
 	return done, g.r.suspend(w.between(5, 100)) // Let the other loops run.
 }
 
-func (a hostApplier) Installed(index uint64) {
+func (a checkedApplier) Installed(index uint64) {
 	g, w := a.g, a.g.r.w
-	g.machine().Options().Engine.(*checkedEngine).use()
+	g.machine().Options().Engine.(*checkedEngine).enableChecks()
 	a.Applier.Installed(index)
 	w.tracef("%s installs snapshot %d, revision %d", g, index, g.machine().KV().Rev())
 	w.stats[snapshotsCount]++
 	g.installing, g.appliedIndex = true, index
 	g.installs++
 	g.durable.flushedIndex = max(g.durable.flushedIndex, index)
-	g.truth.installed(g, index)
+	g.oracle.afterSnapshotInstall(g, index)
 }
 
 func termsOf(entries *replica.Apply) (terms []uint64) {
@@ -116,68 +116,68 @@ func termsOf(entries *replica.Apply) (terms []uint64) {
 }
 
 // checkedEvents compares the events that a member publishes with what other members have published.
-type hostEvents struct {
+type checkedEvents struct {
 	*watch.Hub
-	g *groupHost
+	g *groupDriver
 }
 
-func (e hostEvents) Publish(revisions []state.RevisionEvents) {
+func (e checkedEvents) Publish(revisions []state.RevisionEvents) {
 	w := e.g.r.w
 	if e.g != e.g.r.first {
 		w.failf("member %s publishes events outside of any keyspace", e.g)
 	}
-	w.truth.first.publishing(e.g, revisions)
-	if w.planted == plantLostEvents && w.chance(0.02) {
+	w.oracle.defaultKeyspace.recordPublished(e.g, revisions)
+	if w.bug == bugLostEvents && w.chance(0.02) {
 		revisions = []state.RevisionEvents{{Rev: revisions[len(revisions)-1].Rev}}
 	}
 	e.Hub.Publish(revisions)
 }
 
 // NeedsPrevKV sometimes wrongly returns false, as if a watcher had been created just after the call.
-func (e hostEvents) NeedsPrevKV() bool { return e.Hub.NeedsPrevKV() && !e.g.r.w.chance(0.1) }
+func (e checkedEvents) NeedsPrevKV() bool { return e.Hub.NeedsPrevKV() && !e.g.r.w.chance(0.1) }
 
-func (e hostEvents) Reset(watch.Source) {
-	if e.g.r.w.planted != plantWatchOldStore {
+func (e checkedEvents) Reset(watch.Source) {
+	if e.g.r.w.bug != bugWatchOldStore {
 		e.Hub.Reset(e.g.source(e.g.machine()))
 	}
 }
 
 // checkedKeyspaceEvents is like checkedEvents, for keyspaces other than the default one.
-type groupEvents struct {
+type checkedKeyspaceEvents struct {
 	replica.Events
-	g *groupHost
+	g *groupDriver
 }
 
-func (e groupEvents) PublishKeyspaces(events []state.KeyspaceEvents, deleted []*state.Keyspace) {
+func (e checkedKeyspaceEvents) PublishKeyspaces(events []state.KeyspaceEvents, deleted []*state.Keyspace) {
 	for _, of := range events {
-		p := e.g.truth.places[of.Keyspace.ID()]
+		p := e.g.oracle.placements[of.Keyspace.ID()]
 		if p == nil {
 			e.g.r.w.failf("member %s publishes events of the keyspace %d, which nobody uses", e.g, of.Keyspace.ID())
 		}
-		if p.filling() {
-			p.early = append(p.early, of.Events...)
+		if p.isPending() {
+			p.earlyEvents = append(p.earlyEvents, of.Events...)
 			continue
 		}
-		p.publishing(e.g, of.Events)
+		p.recordPublished(e.g, of.Events)
 	}
-	e.Events.PublishKeyspaces(e.g.misdirected(events), deleted)
+	e.Events.PublishKeyspaces(e.g.misdirectEvents(events), deleted)
 }
 
 // expiryObserver records when a leader proposes to revoke expired leases.
-type hostObserver struct {
+type expiryObserver struct {
 	driver.Observer
-	g *groupHost
+	g *groupDriver
 }
 
-func (o hostObserver) LeasesExpired(in state.KeyspaceID, term uint64, ids []lease.ID) {
-	o.g.expiring(o.g.truth.places[in], term, ids)
+func (o expiryObserver) LeasesExpired(in state.KeyspaceID, term uint64, ids []lease.ID) {
+	o.g.recordExpiry(o.g.oracle.placements[in], term, ids)
 }
 
 var errLost = errors.New("sim: lost on the way")
 
 // stopIfRemoved simulates the transport of a removed member. It stops the member once a voter that knows of
 // the removal would refuse its connection.
-func (r *process) leave() {
+func (r *process) stopIfRemoved() {
 	if !r.first.machine().Removed(r.m.id) {
 		return
 	}

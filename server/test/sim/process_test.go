@@ -18,8 +18,8 @@ type process struct {
 	began       int64
 	// needsAdmission is set if the process is an initial member and started with an empty disk. callers has
 	// the members that have connected to it.
-	newcomer bool
-	callers  map[uint64]bool
+	needsAdmission bool
+	callers        map[uint64]bool
 
 	log *wal.Log
 	// appending is set while a group appends to the WAL. The other groups wait; see append.
@@ -27,8 +27,8 @@ type process struct {
 	nextAppend *sharedAppend
 	// first is the driver of the first group, and groups has the drivers of all groups. all holds the same
 	// drivers for the production code.
-	first  *groupHost
-	groups []*groupHost
+	first  *groupDriver
+	groups []*groupDriver
 	all    *driver.Groups
 	// opening is set while openMissing runs. openAgain makes it check for new groups once more.
 	opening, openAgain bool
@@ -38,15 +38,15 @@ type process struct {
 	tasks []*task
 
 	// ops has the client operations that are pending on this process.
-	ops      []*op
-	changing *change
+	ops           []*op
+	pendingChange *pendingChange
 	// requests has the queued calls to driver.Groups, and handles has the keyspace handles that clients use.
-	requests [lanes][]*request
-	hosts    map[state.KeyspaceID]*driver.Keyspace
+	requests [numLanes][]*request
+	handles  map[state.KeyspaceID]*driver.Keyspace
 }
 
 // group returns the driver of a group, or nil if the process has not opened the group yet.
-func (r *process) in(id state.GroupID) *groupHost {
+func (r *process) group(id state.GroupID) *groupDriver {
 	for _, g := range r.groups {
 		if g.id == id {
 			return g
@@ -68,12 +68,12 @@ func (r *process) run(do func()) {
 		r.after(wait, do)
 		return
 	}
-	r.guard(do)
+	r.runChecked(do)
 }
 
 // runChecked runs a step of the process, and then checks the invariants. If Raft panics because of a disk
 // fault, the process is terminated.
-func (r *process) guard(do func()) {
+func (r *process) runChecked(do func()) {
 	defer func() {
 		p := recover()
 		if p == nil {
@@ -101,16 +101,16 @@ func (r *process) guard(do func()) {
 		return
 	}
 	r.w.letRequestsRun()
-	r.wakeOwners()
-	r.answerClients()
+	r.wakeLoops()
+	r.completeOps()
 	for _, g := range r.groups {
 		g.checkState()
 	}
 }
 
-func (r *process) wakeOwners() {
+func (r *process) wakeLoops() {
 	for _, g := range r.groups {
-		g.wakeOwners()
+		g.wakeLoops()
 	}
 }
 

@@ -16,7 +16,7 @@ type profile struct {
 	// restores enables in-place restores of keyspaces.
 	restores bool
 	// checkWALReclaim adds a final phase in which only the first group writes.
-	fillLog bool
+	checkWALReclaim bool
 	// drift is the maximum deviation of a clock's rate from 1.
 	drift    float64
 	duration int64
@@ -28,23 +28,23 @@ type profile struct {
 	pause int64
 
 	// delay is the mean message latency, and sync is the mean duration of a disk sync.
-	delay, sync  int64
-	drop, double float64
+	delay, sync             int64
+	dropRate, duplicateRate float64
 	// lateRate is the fraction of messages with a much higher latency.
-	late float64
+	lateRate float64
 
 	snapshotEntries, catchUpEntries uint64
 	segmentBytes, cacheBytes        int64
 	// logLimits may make apply wait for flushes.
-	logLimits                 driver.LogLimits
-	outboxEvents, replayBytes int
-	compactRows, minImageKeys int
+	logLimits                      driver.LogLimits
+	outboxEvents, replayBytes      int
+	compactRows, minCheckpointKeys int
 
 	// faultInterval is the mean time between two faults. weights has the relative frequency of each kind.
-	interval int64
-	weights  []int
+	faultInterval int64
+	weights       []int
 	// electNewMember ends the fault phase with world.electNewMember.
-	newLeader bool
+	electNewMember bool
 	// trial runs after all other faults. It may be nil.
 	trial *trial
 }
@@ -65,36 +65,36 @@ func newProfile(w *world) profile {
 		delay:    int64(pick(200, 1000, 5000, 20000)),
 		sync:     int64(pick(100, 1000, 10000)),
 
-		snapshotEntries: uint64(pick(5, 20, 60, 200)),
-		catchUpEntries:  uint64(pick(0, 1, 5, 20)),
-		segmentBytes:    int64(pick(4, 8, 16)) << 10,
-		cacheBytes:      int64(pick(1, 1<<20)),
-		outboxEvents:    pick(1, 4, 1000),
-		replayBytes:     pick(1, 200, 1<<20),
-		compactRows:     pick(1, 3, 100),
-		minImageKeys:    pick(1, 20),
-		interval:        int64(pick(150, 400, 1000)) * millisecond,
+		snapshotEntries:   uint64(pick(5, 20, 60, 200)),
+		catchUpEntries:    uint64(pick(0, 1, 5, 20)),
+		segmentBytes:      int64(pick(4, 8, 16)) << 10,
+		cacheBytes:        int64(pick(1, 1<<20)),
+		outboxEvents:      pick(1, 4, 1000),
+		replayBytes:       pick(1, 200, 1<<20),
+		compactRows:       pick(1, 3, 100),
+		minCheckpointKeys: pick(1, 20),
+		faultInterval:     int64(pick(150, 400, 1000)) * millisecond,
 	}
 	p.txns = w.chance(0.4)
 	if w.chance(0.4) {
 		p.drift = float64(pick(1, 10)) / 100
 	}
 	if w.chance(0.6) {
-		p.drop = float64(pick(1, 5, 10)) / 100
+		p.dropRate = float64(pick(1, 5, 10)) / 100
 	}
 	if w.chance(0.6) {
-		p.double = float64(pick(1, 5, 10)) / 100
+		p.duplicateRate = float64(pick(1, 5, 10)) / 100
 	}
 	if w.chance(0.6) {
-		p.late = float64(pick(1, 5)) / 100
+		p.lateRate = float64(pick(1, 5)) / 100
 	}
-	p.newLeader = w.chance(0.2)
+	p.electNewMember = w.chance(0.2)
 	p.keyspaces = w.chance(0.8)
 	p.restores = p.keyspaces && w.chance(0.6)
 	if p.keyspaces && w.chance(0.4) {
 		p.groups = pick(1, 1, 2)
 		p.moves = w.chance(0.7)
-		if p.fillLog = w.chance(0.3); p.fillLog {
+		if p.checkWALReclaim = w.chance(0.3); p.checkWALReclaim {
 			p.segmentBytes = 4 << 10
 		}
 	}

@@ -16,30 +16,30 @@ func duration(micros int64) time.Duration { return time.Duration(micros) * time.
 
 // hungLeader checks that a leader steps down when its disk hangs.
 func hungLeader(w *world) {
-	handsOver(w, "disk", func(l *process, until int64) { l.m.hangsUntil = until })
+	checkStepsDown(w, "disk", func(l *process, until int64) { l.m.hangsUntil = until })
 }
 
 // stalledLeader checks that a leader steps down when its apply loop stalls.
-func idleLeader(w *world) {
-	handsOver(w, "applying", func(l *process, until int64) { l.first.idleUntil = until })
+func stalledLeader(w *world) {
+	checkStepsDown(w, "applying", func(l *process, until int64) { l.first.applyStalledUntil = until })
 }
 
 // checkStepsDown checks that a leader steps down within two election timeouts after hang is called, and that
 // the other members continue without it.
-func handsOver(w *world, what string, hang func(l *process, until int64)) {
-	writers, end := w.writing(0, 200*millisecond, "")
+func checkStepsDown(w *world, what string, hang func(l *process, until int64)) {
+	writers, end := w.startWriters(0, 200*millisecond, "")
 	defer end()
 	w.runUntil(w.now+second, nil)
 	l := w.leader()
 	if l == nil {
 		w.failf("a healthy cluster has no leader")
 	}
-	began, limit, term := w.now, w.electionTime(), l.first.replica.Status().Term
+	began, limit, term := w.now, w.electionTimeout(), l.first.replica.Status().Term
 	until := began + w.between(15, 40)*limit
 	hang(l, until)
 	w.tracef("the %s of %d hangs until %s", what, l.m.id, duration(until))
 	replaced := func() bool {
-		now := w.leaderBeside(l.m)
+		now := w.leaderOtherThan(l.m)
 		return now != nil && now.first.replica.Status().Term > term
 	}
 	w.runUntil(began+2*limit+3*w.p.tick, replaced)
@@ -64,7 +64,7 @@ func handsOver(w *world, what string, hang func(l *process, until int64)) {
 }
 
 // leaderOtherThan returns a leader of the first group other than m, or nil.
-func (w *world) leaderBeside(m *member) *process {
+func (w *world) leaderOtherThan(m *member) *process {
 	for _, other := range w.members {
 		if other != m && other.process != nil && other.process.first.isLeader() {
 			return other.process
@@ -76,10 +76,10 @@ func (w *world) leaderBeside(m *member) *process {
 // closedConnections checks that a leader keeps its leadership when all of its connections, or all of a
 // follower's, close while all processes are alive.
 func closedConnections(w *world) {
-	_, end := w.writing(0, 200*millisecond, "")
+	_, end := w.startWriters(0, 200*millisecond, "")
 	defer end()
 	for range 4 {
-		w.runUntil(w.now+w.electionTime(), nil)
+		w.runUntil(w.now+w.electionTimeout(), nil)
 		l := w.leader()
 		if l == nil {
 			w.failf("a healthy cluster has no leader")
@@ -89,8 +89,8 @@ func closedConnections(w *world) {
 			of = w.voters()[w.rng.IntN(len(w.voters()))]
 		}
 		w.tracef("all connections of %d end", of.id)
-		w.endConnections(of)
-		w.runUntil(w.now+3*w.electionTime(), nil)
+		w.closeConnections(of)
+		w.runUntil(w.now+3*w.electionTimeout(), nil)
 		if s := l.first.replica.Status(); !s.IsLeader() || s.Term != term {
 			w.failf("member %d is healthy, and has lost its leadership since the connections of member %d have ended", l.m.id, of.id)
 		}
@@ -98,7 +98,7 @@ func closedConnections(w *world) {
 }
 
 // maxWriteDelay is how long after its client timed out a write may still take effect.
-const lateLimit = 5 * second
+const maxWriteDelay = 5 * second
 
 // lateWrites lets a follower receive from its leader but not connect to it. It checks that writes sent to the
 // follower do not take effect long after their clients have timed out.
@@ -107,30 +107,30 @@ func lateWrites(w *world) {
 	if l == nil {
 		w.failf("a healthy cluster has no leader")
 	}
-	writers, end := w.writing(second, 200*millisecond, "")
+	writers, end := w.startWriters(second, 200*millisecond, "")
 	defer end()
 	w.runUntil(w.now+second, nil)
 	i := slices.IndexFunc(writers, func(c *writer) bool { return c.to != l.m })
-	from, until := writers[i].to, w.now+w.between(lateLimit+5*second, 20*second)
+	from, until := writers[i].to, w.now+w.between(maxWriteDelay+5*second, 20*second)
 	w.tracef("%d cannot connect to %d until %s", from.id, l.m.id, duration(until))
 	w.breakLink(from.id, l.m.id, refused, until)
 	w.runUntil(until, nil)
 	var late []*op
 	for _, o := range writers[i].ops {
-		if o.ended && !o.known && w.now-o.gaveUp > lateLimit && w.truth.values[o.writes[0].value] == 0 {
+		if o.ended && !o.outcomeKnown && w.now-o.timedOutAt > maxWriteDelay && w.oracle.values[o.writes[0].value] == 0 {
 			late = append(late, o)
 		}
 	}
-	w.runUntil(w.now+lateLimit, nil)
+	w.runUntil(w.now+maxWriteDelay, nil)
 	for _, o := range late {
-		if w.truth.values[o.writes[0].value] != 0 {
-			w.failf("%s on member %d takes effect %s after its client gave up", o, from.id, duration(w.now-o.gaveUp))
+		if w.oracle.values[o.writes[0].value] != 0 {
+			w.failf("%s on member %d takes effect %s after its client gave up", o, from.id, duration(w.now-o.timedOutAt))
 		}
 	}
 }
 
 // maxCatchUpSnapshots is how many snapshots a member may need to catch up under a steady write load.
-const mostSnapshots = 2
+const maxCatchUpSnapshots = 2
 
 // smallLog makes members retain few Raft log entries relative to their data, as large stores do.
 func smallLog(p *profile) {
@@ -144,15 +144,15 @@ func returningFollower(w *world) {
 	if l == nil {
 		w.failf("a healthy cluster has no leader")
 	}
-	_, end := w.writing(0, 100*millisecond, strings.Repeat("x", 200))
+	_, end := w.startWriters(0, 100*millisecond, strings.Repeat("x", 200))
 	defer end()
 	all := slices.DeleteFunc(w.voters(), func(m *member) bool { return m == l.m })
 	m := all[w.rng.IntN(len(all))]
 	m.process.crash(w.chance(0.5))
-	m.gone = true // temporarily
-	w.net.snapshotTime = 2 * second
+	m.stayDown = true // temporarily
+	w.net.snapshotDelay = 2 * second
 	w.runUntil(w.now+5*second, nil)
-	m.gone = false
+	m.stayDown = false
 	m.start()
 	var with *process
 	installed := 0
@@ -164,18 +164,18 @@ func returningFollower(w *world) {
 			with = m.process
 		}
 		installed = with.first.installs
-		return with.first.applied()+20 > w.truth.first.group.index
+		return with.first.applied()+20 > w.oracle.defaultKeyspace.group.index
 	}
-	if !w.runUntil(w.now+20*second, caughtUp) || installed > mostSnapshots {
-		w.failf("member %d needs more than %d snapshots to catch up while clients write", m.id, mostSnapshots)
+	if !w.runUntil(w.now+20*second, caughtUp) || installed > maxCatchUpSnapshots {
+		w.failf("member %d needs more than %d snapshots to catch up while clients write", m.id, maxCatchUpSnapshots)
 	}
 	end()
-	w.net.snapshotTime = 0
+	w.net.snapshotDelay = 0
 }
 
 // truncateWholeLog implements bugEndlessSnapshots.
-func (g *groupHost) compactAll() error {
-	if g.r.w.planted != plantEndlessSnapshots || g.durable.flushedIndex < g.log().FirstIndex() {
+func (g *groupDriver) truncateWholeLog() error {
+	if g.r.w.bug != bugEndlessSnapshots || g.durable.flushedIndex < g.log().FirstIndex() {
 		return nil
 	}
 	return g.r.log.Compact(g.log().ID(), g.durable.flushedIndex)
@@ -183,10 +183,10 @@ func (g *groupHost) compactAll() error {
 
 // restartEmpty checks that a write survives this sequence: the write is acknowledged while a minority is
 // paused, another member loses its disk, and the minority resumes while the remaining members are paused.
-func returnsEmpty(w *world) { w.returnEmpty(nil) }
+func restartEmpty(w *world) { w.restartWithEmptyDisk(nil) }
 
 // bootstrapAlone makes the cluster start with a single member, which is never removed.
-func beginAlone(p *profile) {
+func bootstrapAlone(p *profile) {
 	p.voters = 1
 	for i, f := range faults {
 		if f.name == "members" || f.name == "lost machine" || f.name == "empty disk" {
@@ -197,9 +197,9 @@ func beginAlone(p *profile) {
 
 // restartFirstEmpty is like restartEmpty, for the member that bootstrapped the cluster. Its configuration
 // names no other member.
-func firstReturnsEmpty(w *world) { w.returnEmpty(w.members[0]) }
+func restartFirstEmpty(w *world) { w.restartWithEmptyDisk(w.members[0]) }
 
-func (w *world) returnEmpty(emptied *member) {
+func (w *world) restartWithEmptyDisk(emptied *member) {
 	all := w.voters()
 	if len(all)%2 == 0 {
 		return // With an even number of voters, any two majorities share two members.
@@ -215,9 +215,9 @@ func (w *world) returnEmpty(emptied *member) {
 			m.pausedUntil = until
 		}
 	}
-	writers, end := w.writing(0, 200*millisecond, "")
+	writers, end := w.startWriters(0, 200*millisecond, "")
 	defer end()
-	turn := w.now + 6*w.electionTime()
+	turn := w.now + 6*w.electionTimeout()
 	pause(behind, turn)
 	w.runUntil(turn, nil)
 	acked := 0
@@ -225,25 +225,25 @@ func (w *world) returnEmpty(emptied *member) {
 		acked += c.acknowledged()
 	}
 	w.tracef("%d writes are acknowledged; %d loses its disk", acked, emptied.id)
-	turn += 10 * w.electionTime()
+	turn += 10 * w.electionTimeout()
 	pause(ahead, turn)
 	emptied.replaceDisk()
-	w.runUntil(turn+2*w.electionTime(), nil)
+	w.runUntil(turn+2*w.electionTimeout(), nil)
 }
 
 // suppressesTransfer implements bugHungLeader and bugStalledLeader. It reports whether m is a leadership
 // transfer to drop.
-func (g *groupHost) clings(m *raftpb.Message) bool {
+func (g *groupDriver) suppressesTransfer(m *raftpb.Message) bool {
 	w := g.r.w
-	hangs := w.planted == plantHungLeader && w.now < g.r.m.hangsUntil || w.planted == plantIdleLeader && w.now < g.idleUntil
+	hangs := w.bug == bugHungLeader && w.now < g.r.m.hangsUntil || w.bug == bugStalledLeader && w.now < g.applyStalledUntil
 	return hangs && m.GetType() == raftpb.MsgTimeoutNow
 }
 
 // forgeHeartbeats implements bugHungLeader: followers keep receiving heartbeats while the leader's disk
 // hangs.
-func (g *groupHost) beatOn() {
+func (g *groupDriver) forgeHeartbeats() {
 	w, m := g.r.w, g.r.m
-	if w.planted != plantHungLeader || m.hangsUntil == 0 {
+	if w.bug != bugHungLeader || m.hangsUntil == 0 {
 		return
 	}
 	if g.isLeader() {
@@ -254,7 +254,7 @@ func (g *groupHost) beatOn() {
 	}
 	for _, id := range g.machine().ConfState().Voters {
 		if id != m.id {
-			hostPeers{g}.Send([]*raftpb.Message{{Type: raftpb.MsgHeartbeat.Enum(), From: &m.id, To: &id, Term: &g.leaderTerm}})
+			simTransport{g}.Send([]*raftpb.Message{{Type: raftpb.MsgHeartbeat.Enum(), From: &m.id, To: &id, Term: &g.leaderTerm}})
 		}
 	}
 }

@@ -8,20 +8,20 @@ import (
 const (
 	// filledSegments is how many WAL segments the first group fills while the other groups are idle, and
 	// maxRetainedSegments is how many a member may retain afterwards.
-	quietSegments = 12
-	keptSegments  = 6
+	filledSegments      = 12
+	maxRetainedSegments = 6
 )
 
 // checkWALReclaim writes only to the first group, until each member has reclaimed the WAL segments that only
 // idle groups still reference.
-func (w *world) fillLog() {
+func (w *world) checkWALReclaim() {
 	half := strings.Repeat("x", int(w.p.segmentBytes/2))
-	for range 2 * quietSegments {
+	for range 2 * filledSegments {
 		w.writeFirst(half)
 	}
-	for deadline := w.now + healTime; ; {
+	for deadline := w.now + recoveryTimeout; ; {
 		w.writeFirst("")
-		reason := w.longLog()
+		reason := w.oversizedWAL()
 		if reason == "" {
 			return
 		}
@@ -34,24 +34,24 @@ func (w *world) fillLog() {
 // writeFirst puts a value in the first group, and makes every member flush that group's engine.
 func (w *world) writeFirst(padding string) {
 	if r := w.leader(); r != nil {
-		w.call(r, &op{in: w.truth.first, kind: opPut, writes: []pair{{0, w.freshValue() + padding}}})
+		w.submit(r, &op{keyspace: w.oracle.defaultKeyspace, kind: opPut, writes: []pair{{0, w.freshValue() + padding}}})
 	}
 	for _, m := range w.members {
 		if m.process != nil {
 			m.process.first.flushNow = true
-			m.process.first.wake(upkeepOwner)
+			m.process.first.wake(maintenanceLoop)
 		}
 	}
 	w.runUntil(w.now+w.p.tick, nil)
 }
 
 // oversizedWAL describes a member that retains too many WAL segments, or returns "".
-func (w *world) longLog() string {
+func (w *world) oversizedWAL() string {
 	for _, m := range w.members {
 		if m.process == nil || !w.isMember(m.id) {
 			continue
 		}
-		if n := m.process.log.Segments(); n > keptSegments {
+		if n := m.process.log.Segments(); n > maxRetainedSegments {
 			return fmt.Sprintf("member %d has %d segments", m.id, n)
 		}
 	}

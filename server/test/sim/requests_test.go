@@ -36,24 +36,24 @@ const (
 	clientLane
 	leaseLane
 	callLane
-	newcomerLane
+	admissionLane
 	restoreLane
 	importsLane
 	changesLane
-	lanes
+	numLanes
 )
 
 // laneTimeout is the timeout of a request. The extra millisecond keeps it from expiring at the same instant
 // as two consecutive driver timeouts, because their order would not be deterministic.
-const patience = 2*requestTimeout + millisecond
+const laneTimeout = 2*requestTimeout + millisecond
 
 // request queues do in the catalog lane. The world calls then with the result.
 func (r *process) request(name string, do func(context.Context) error, then func(error)) {
-	r.ask(catalogLane, name, do, then)
+	r.requestInLane(catalogLane, name, do, then)
 }
 
 // requestInLane is like request, for any lane.
-func (r *process) ask(in lane, name string, do func(context.Context) error, then func(error)) {
+func (r *process) requestInLane(in lane, name string, do func(context.Context) error, then func(error)) {
 	r.w.clients.pending++
 	r.requests[in] = append(r.requests[in], &request{r: r, lane: in, name: name, do: do, then: then})
 	if len(r.requests[in]) == 1 {
@@ -64,9 +64,9 @@ func (r *process) ask(in lane, name string, do func(context.Context) error, then
 func (q *request) begin() {
 	w := q.r.w
 	w.running = append(w.running, q)
-	w.passTime()
+	w.syncClockIfNeeded()
 	w.tracef("%d is asked to %s", q.r.m.id, q.name)
-	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(patience)*time.Microsecond)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(laneTimeout)*time.Microsecond)
 	q.cancel = cancel
 	go func() {
 		q.err = q.do(ctx)
@@ -76,14 +76,14 @@ func (q *request) begin() {
 }
 
 // syncClockIfNeeded calls syncClock if any goroutine may read the bubble's clock.
-func (w *world) passTime() {
+func (w *world) syncClockIfNeeded() {
 	if len(w.running) > 0 || w.moving {
-		w.setTime()
+		w.syncClock()
 	}
 }
 
 // syncClock advances the bubble's clock to the simulated time.
-func (w *world) setTime() {
+func (w *world) syncClock() {
 	if ahead := time.Duration(w.now)*time.Microsecond - time.Since(w.began); ahead > 0 {
 		time.Sleep(ahead)
 		synctest.Wait()
@@ -100,19 +100,19 @@ func (w *world) letRequestsRun() {
 
 // advanceRequests finishes the requests that have a result, and wakes the loops that the others are waiting
 // for.
-func (w *world) answerRequests() {
+func (w *world) advanceRequests() {
 	if len(w.running) == 0 && !w.moving {
 		return
 	}
 	synctest.Wait()
-	w.carryCalls()
+	w.deliverCalls()
 	for _, q := range slices.Clone(w.running) {
 		switch r := q.r; {
 		case !slices.Contains(w.running, q): // Its process has exited in the meantime.
 		case q.ended:
 			q.end()
 		case r.m.process == r && r.m.pausedUntil <= w.now:
-			r.wakeOwners()
+			r.wakeLoops()
 		}
 	}
 	if w.moving {
@@ -125,7 +125,7 @@ func (w *world) answerRequests() {
 func (w *world) wakeMovers() {
 	for _, m := range w.members {
 		if m.process != nil && m.pausedUntil <= w.now {
-			m.process.wakeOwners()
+			m.process.wakeLoops()
 		}
 	}
 }
@@ -137,7 +137,7 @@ func (r *process) stopMoves() {
 		return
 	}
 	for _, g := range r.groups {
-		g.host.Fail(errKilled)
+		g.driver.Fail(errKilled)
 	}
 	synctest.Wait()
 }
@@ -159,7 +159,7 @@ func (q *request) end() {
 func (r *process) abandonRequests() {
 	r.w.letRequestsRun()
 	all := r.requests
-	r.requests = [lanes][]*request{}
+	r.requests = [numLanes][]*request{}
 	for _, in := range all {
 		r.abandon(in)
 	}

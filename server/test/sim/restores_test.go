@@ -14,7 +14,7 @@ import (
 // This file simulates in-place restores of keyspaces that clients are using.
 
 // keyspaceBackup is the content of a keyspace at one point in time.
-type earlierState struct {
+type keyspaceBackup struct {
 	rows   []mvcc.Row
 	leases []lease.Lease
 	// values has the value of each key.
@@ -22,28 +22,28 @@ type earlierState struct {
 }
 
 // restoreRandom restores a random keyspace from its backup, or takes a backup for later.
-func (w *world) restoreAny() {
-	if w.calm {
+func (w *world) restoreRandom() {
+	if w.healing {
 		return
 	}
-	w.after(about(w.admins, 800*millisecond), w.restoreAny)
-	r, all := w.anyProcess(), w.truth.current
+	w.after(jitter(w.adminRand, 800*millisecond), w.restoreRandom)
+	r, all := w.randomProcess(), w.oracle.current
 	if r == nil || len(all) == 0 {
 		return
 	}
-	k := all[w.admins.IntN(len(all))]
-	if k.copy == nil || w.admins.IntN(10) < 3 {
-		if s := r.seen(k); s != nil {
-			k.copy = w.keep(k, s)
+	k := all[w.adminRand.IntN(len(all))]
+	if k.backup == nil || w.adminRand.IntN(10) < 3 {
+		if s := r.clientView(k); s != nil {
+			k.backup = w.takeBackup(k, s)
 		}
 		return
 	}
-	(&restore{r: r, k: k, from: k.copy, end: r.all.BeginImport(k.name)}).begin()
+	(&restore{r: r, k: k, from: k.backup, end: r.all.BeginImport(k.name)}).begin()
 }
 
 // takeBackup copies a keyspace from a member.
-func (w *world) keep(k *keyspace, s *state.Keyspace) *earlierState {
-	c := &earlierState{values: map[string]string{}}
+func (w *world) takeBackup(k *keyspace, s *state.Keyspace) *keyspaceBackup {
+	c := &keyspaceBackup{values: map[string]string{}}
 	rev, err := s.CopyRevisions(0, noLimit, func(f state.ImportChunk) error {
 		c.rows = append(c.rows, f.Revisions...)
 		return nil
@@ -52,7 +52,7 @@ func (w *world) keep(k *keyspace, s *state.Keyspace) *earlierState {
 		w.failf("copy the keyspace%s: %v", k, err)
 	}
 	for key := range k.versions {
-		c.values[key] = k.at(key, rev)
+		c.values[key] = k.valueAt(key, rev)
 	}
 	for _, id := range s.Leases().List() {
 		l, _ := s.Leases().Lookup(id)
@@ -62,7 +62,7 @@ func (w *world) keep(k *keyspace, s *state.Keyspace) *earlierState {
 }
 
 // parts returns the batches that import the backup into target.
-func (c *earlierState) parts(w *world, target state.KeyspaceID) (parts []state.ImportChunk) {
+func (c *keyspaceBackup) parts(w *world, target state.KeyspaceID) (parts []state.ImportChunk) {
 	b := engine.NewBatch()
 	for _, l := range c.leases {
 		l.Stage(b, state.KeyspacePrefix(target))
@@ -83,20 +83,20 @@ func (c *earlierState) parts(w *world, target state.KeyspaceID) (parts []state.I
 type restore struct {
 	r    *process
 	k    *keyspace
-	from *earlierState
+	from *keyspaceBackup
 	// target is the keyspace that will replace k, and placement is its placement.
-	target *state.Keyspace
-	place  *place
-	end    func()
+	target    *state.Keyspace
+	placement *placement
+	end       func()
 }
 
 // request runs do on the member, occasionally with a very short timeout.
-func (x *restore) ask(name string, do func(context.Context) error, then func(error)) {
-	limit := patience
+func (x *restore) request(name string, do func(context.Context) error, then func(error)) {
+	limit := laneTimeout
 	if w := x.r.w; w.chance(0.05) {
 		limit = 1 + w.rng.Int64N(100*millisecond)
 	}
-	x.r.ask(restoreLane, name+x.k.String(), func(ctx context.Context) error {
+	x.r.requestInLane(restoreLane, name+x.k.String(), func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, duration(limit))
 		defer cancel()
 		return do(ctx)
@@ -105,7 +105,7 @@ func (x *restore) ask(name string, do func(context.Context) error, then func(err
 
 // step runs do, and then either calls next or aborts the restore.
 func (x *restore) step(name string, do func(context.Context) error, next func()) {
-	x.ask(name, do, func(err error) {
+	x.request(name, do, func(err error) {
 		switch {
 		case x.r.m.process != x.r:
 		case err != nil || x.r.w.chance(0.03):
@@ -122,11 +122,11 @@ func (x *restore) begin() {
 		x.target, err = x.r.all.BeginRestore(ctx, auth.Identity{}, x.k.name)
 		return err
 	}, func() {
-		if x.place = w.truth.places[x.target.ID()]; x.place == nil || x.place.in != x.k {
+		if x.placement = w.oracle.placements[x.target.ID()]; x.placement == nil || x.placement.keyspace != x.k {
 			x.abandon() // Another keyspace has the name now.
 			return
 		}
-		x.place.restored = x.from
+		x.placement.restoredFrom = x.from
 		x.fill(x.from.parts(w, x.target.ID()))
 	})
 }
@@ -142,11 +142,11 @@ func (x *restore) fill(parts []state.ImportChunk) {
 }
 
 func (x *restore) finish() {
-	x.ask("finish the restore", func(ctx context.Context) error {
+	x.request("finish the restore", func(ctx context.Context) error {
 		return x.r.all.FinishRestore(ctx, auth.Identity{}, x.target)
 	}, func(err error) {
 		switch {
-		case err == nil && x.place.filling():
+		case err == nil && x.placement.isPending():
 			x.r.w.failf("member %d says that it has finished the restore%s, but the keyspace is as it was", x.r.m.id, x.k)
 		case x.r.m.process != x.r:
 		case err != nil:
@@ -163,10 +163,10 @@ func (x *restore) abandon() {
 		x.end()
 		return
 	}
-	x.ask("give up the restore", func(ctx context.Context) error {
+	x.request("give up the restore", func(ctx context.Context) error {
 		return x.r.all.AbortRestore(ctx, x.target)
 	}, func(err error) {
-		if p := x.place; err == nil && p != nil && !p.filling() && p.home.deleted == never {
+		if p := x.placement; err == nil && p != nil && !p.isPending() && p.inCatalog.deleted == never {
 			x.r.w.failf("member %d says that it has given up the restore%s, but it took effect", x.r.m.id, x.k)
 		}
 		x.end()
@@ -175,22 +175,22 @@ func (x *restore) abandon() {
 
 // recordRestore records that the keyspace was restored into its current placement. No client could write
 // since the previous placement was frozen.
-func (k *keyspace) restored(w *world) {
-	p := k.place
-	if p.restored == nil || p.compacted <= k.rev {
+func (k *keyspace) recordRestore(w *world) {
+	p := k.placement
+	if p.restoredFrom == nil || p.compacted <= k.rev {
 		w.failf("the restored keyspace%s goes on after revision %d, but %d was published", k, p.compacted, k.rev)
 	}
-	p.leases.restart(w, p.from.leases)
-	k.goesOn(p.compacted)
-	o := &op{in: k, kind: opRestore, at: p, known: true, did: true, rev: k.rev, call: w.stamp()}
+	p.leases.inherit(w, p.from.leases)
+	k.skipToRev(p.compacted)
+	o := &op{keyspace: k, kind: opRestore, placement: p, outcomeKnown: true, succeeded: true, rev: k.rev, call: w.nextTimestamp()}
 	for key := range k.versions {
-		value := p.restored.values[key]
-		k.versions[key] = append(k.versions[key], version{rev: k.rev, value: value, gone: value == ""})
+		value := p.restoredFrom.values[key]
+		k.versions[key] = append(k.versions[key], version{rev: k.rev, value: value, deleted: value == ""})
 	}
 	for i := range maxKeys {
-		o.writes = append(o.writes, pair{i, p.restored.values[keyName(i)]})
+		o.writes = append(o.writes, pair{i, p.restoredFrom.values[keyName(i)]})
 	}
-	o.ret = w.stamp()
+	o.ret = w.nextTimestamp()
 	k.history = append(k.history, o)
 	w.stats[restoredCount]++
 	w.tracef("the keyspace%s is restored, and goes on after revision %d", k, k.rev)

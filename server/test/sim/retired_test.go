@@ -32,92 +32,92 @@ func (k *keyspace) nameAt(index uint64) string {
 
 // mayHaveBeenMissing reports whether clients may have found the keyspace missing at any time since a logical
 // timestamp.
-func (k *keyspace) wasMissing(since int64) bool {
-	return k.over() || k.home.away.last() || k.life.away.last() || k.backAt > 0 && k.backAt >= since
+func (k *keyspace) mayHaveBeenMissing(since int64) bool {
+	return k.isDeleted() || k.inCatalog.softDeleted.last() || k.inGroup.softDeleted.last() || k.undeletedAt > 0 && k.undeletedAt >= since
 }
 
 // recordUndelete records a command that undeletes the keyspace. It returns false if the keyspace is not
 // soft-deleted, or was deleted by the same entry.
-func (l *life) cameBack(index uint64) bool {
-	if !l.away.last() || l.away[len(l.away)-1].index == index {
+func (l *lifetime) recordUndelete(index uint64) bool {
+	if !l.softDeleted.last() || l.softDeleted[len(l.softDeleted)-1].index == index {
 		return false
 	}
-	l.away = append(l.away, switched{index, false})
+	l.softDeleted = append(l.softDeleted, toggle{index, false})
 	return true
 }
 
 // recordSoftDeleteCommand records a command that soft-deletes, undeletes or purges a keyspace.
-func (t *groupTruth) noteRetirement(w *world, index uint64, c state.Command) {
+func (t *groupOracle) recordSoftDeleteCommand(w *world, index uint64, c state.Command) {
 	if c.Kind == state.KindPlacementSoftDelete {
-		t.shelve(index, c.Body)
+		t.softDeletePlacement(index, c.Body)
 		return
 	}
-	p := t.placeIn(c.Body)
-	if p == nil || p.home.deleted != never || p.filling() {
+	p := t.placementFor(c.Body)
+	if p == nil || p.inCatalog.deleted != never || p.isPending() {
 		return
 	}
 	switch c.Kind {
 	case state.KindKeyspaceSoftDelete:
-		if !p.home.away.last() {
-			t.retire(index, p, binary.BigEndian.Uint64(c.Body[12:]))
+		if !p.inCatalog.softDeleted.last() {
+			t.softDelete(index, p, binary.BigEndian.Uint64(c.Body[12:]))
 		}
 	case state.KindKeyspaceUndelete:
-		if p.home.cameBack(index) {
-			t.revive(w, index, p, string(c.Body[5:]))
+		if p.inCatalog.recordUndelete(index) {
+			t.undelete(w, index, p, string(c.Body[5:]))
 		}
 	case state.KindKeyspacePurge:
-		if p.home.away.last() && p.retiredAt == binary.BigEndian.Uint64(c.Body[4:]) {
-			p.home.deleted = index
+		if p.inCatalog.softDeleted.last() && p.softDeletedAt == binary.BigEndian.Uint64(c.Body[4:]) {
+			p.inCatalog.deleted = index
 			if p.group == t {
-				p.life.deleted = index
+				p.inGroup.deleted = index
 			}
 		}
 	}
 }
 
-func (t *groupTruth) retire(index uint64, p *place, at uint64) {
-	t.gone = p.in
-	if p.home.opened == never { // Its import has not finished.
-		p.home.deleted = index
+func (t *groupOracle) softDelete(index uint64, p *placement, at uint64) {
+	t.lastDeleted = p.keyspace
+	if p.inCatalog.opened == never { // Its import has not finished.
+		p.inCatalog.deleted = index
 		if p.group == t {
-			p.life.deleted = index
+			p.inGroup.deleted = index
 		}
 		return
 	}
-	for _, target := range t.places { // At most one matches.
-		if target.from == p && target.filling() && target.home.deleted == never {
-			target.home.deleted = index
+	for _, target := range t.placements { // At most one matches.
+		if target.from == p && target.isPending() && target.inCatalog.deleted == never {
+			target.inCatalog.deleted = index
 			if target.group == t {
-				target.life.deleted = index
+				target.inGroup.deleted = index
 			}
 		}
 	}
-	p.retiredAt = at
-	p.home.away = append(p.home.away, switched{index, true})
+	p.softDeletedAt = at
+	p.inCatalog.softDeleted = append(p.inCatalog.softDeleted, toggle{index, true})
 	if p.group == t {
 		t.hide(index, p)
 	}
 }
 
 // hide records that the group that stores the keyspace rejects all commands for it.
-func (t *groupTruth) hide(index uint64, p *place) {
-	if p.life != p.home {
-		p.life.away = append(p.life.away, switched{index, true})
+func (t *groupOracle) hide(index uint64, p *placement) {
+	if p.inGroup != p.inCatalog {
+		p.inGroup.softDeleted = append(p.inGroup.softDeleted, toggle{index, true})
 	}
 	if p.frozen.last() {
-		p.frozen = append(p.frozen, switched{index, false})
+		p.frozen = append(p.frozen, toggle{index, false})
 	}
 }
 
 // undelete records that a keyspace was undeleted under a new name.
-func (t *groupTruth) revive(w *world, index uint64, p *place, name string) {
-	k := p.in
+func (t *groupOracle) undelete(w *world, index uint64, p *placement, name string) {
+	k := p.keyspace
 	// Clients that still use the old name remember its revisions.
 	was := &keyspace{name: k.name, ackedRev: k.ackedRev, former: k.former}
-	if t.named[k.name] == k {
-		t.named[k.name] = was
+	if t.byName[k.name] == k {
+		t.byName[k.name] = was
 	}
-	for _, later := range slices.Concat(slices.Collect(maps.Values(t.keyspaces)), slices.Collect(maps.Values(t.named))) {
+	for _, later := range slices.Concat(slices.Collect(maps.Values(t.keyspaces)), slices.Collect(maps.Values(t.byName))) {
 		for ; later != nil; later = later.former {
 			if later.former == k {
 				later.former = was
@@ -125,27 +125,27 @@ func (t *groupTruth) revive(w *world, index uint64, p *place, name string) {
 		}
 	}
 	k.names = append(k.names, formerName{k.name, index})
-	k.name, k.former, k.deletedAt, k.backAt = name, nil, 0, w.stamp()
-	t.named[name] = k
+	k.name, k.former, k.deletedAt, k.undeletedAt = name, nil, 0, w.nextTimestamp()
+	t.byName[name] = k
 	if p.group == t {
-		if p.life != p.home {
-			p.life.cameBack(index)
+		if p.inGroup != p.inCatalog {
+			p.inGroup.recordUndelete(index)
 		}
 		p.leases.restartClocks()
 	}
-	w.stats[revivedCount]++
+	w.stats[undeletedCount]++
 	w.tracef("the keyspace%s is back, and was %s", k, was.name)
 }
 
 // softDeletePlacement records a state.SoftDeletePlacement command, which has no effect if a newer decision
 // was already applied.
-func (t *groupTruth) shelve(index uint64, body []byte) {
+func (t *groupOracle) softDeletePlacement(index uint64, body []byte) {
 	at := binary.BigEndian.Uint64(body)
-	if at < t.displacedAt {
+	if at < t.placementFence {
 		return
 	}
-	t.displacedAt = at
-	if p := t.placeIn(body[8:]); p != nil && p.life.opened != never && p.life.deleted == never && !p.life.away.last() {
+	t.placementFence = at
+	if p := t.placementFor(body[8:]); p != nil && p.inGroup.opened != never && p.inGroup.deleted == never && !p.inGroup.softDeleted.last() {
 		t.hide(index, p)
 	}
 }
@@ -153,33 +153,33 @@ func (t *groupTruth) shelve(index uint64, body []byte) {
 // restartClocks records that all leases start over with their full TTL.
 func (l *leases) restartClocks() {
 	for _, h := range l.known {
-		h.dueBefore, h.due = h.due, map[placeTerm]int64{}
+		h.prevExpiredAt, h.expiredAt = h.expiredAt, map[placementTerm]int64{}
 	}
 }
 
 // softDelete soft-deletes a keyspace.
-func (r *process) retire(k *keyspace) {
+func (r *process) softDelete(k *keyspace) {
 	s := r.all.Machine().Find(k.name)
-	if s == nil || r.w.truth.places[s.ID()] == nil || r.w.truth.places[s.ID()].in != k {
+	if s == nil || r.w.oracle.placements[s.ID()] == nil || r.w.oracle.placements[s.ID()].keyspace != k {
 		return
 	}
 	r.request("retire "+k.name, func(ctx context.Context) error {
 		_, err := r.all.SoftDelete(ctx, auth.Identity{}, s.ID())
 		return err
 	}, func(err error) {
-		if err == nil && k.deletedAt == 0 && k.home.away.last() {
-			k.deletedAt = r.w.stamp()
+		if err == nil && k.deletedAt == 0 && k.inCatalog.softDeleted.last() {
+			k.deletedAt = r.w.nextTimestamp()
 		}
 	})
 }
 
 // undeleteRandom undeletes or purges a random soft-deleted keyspace.
-func (w *world) undeleteAny() {
-	if w.calm {
+func (w *world) undeleteRandom() {
+	if w.healing {
 		return
 	}
-	w.after(about(w.admins, 800*millisecond), w.undeleteAny)
-	r := w.anyProcess()
+	w.after(jitter(w.adminRand, 800*millisecond), w.undeleteRandom)
+	r := w.randomProcess()
 	if r == nil {
 		return
 	}
@@ -187,16 +187,16 @@ func (w *world) undeleteAny() {
 	if len(all) == 0 {
 		return
 	}
-	if w.admins.IntN(5) == 0 {
+	if w.adminRand.IntN(5) == 0 {
 		r.request("end a deleted keyspace", func(ctx context.Context) error {
 			_, err := r.all.PurgeSoftDeleted(ctx, true)
 			return err
 		}, func(error) {})
 		return
 	}
-	id := all[w.admins.IntN(len(all))].ID
-	w.revivals++
-	name := fmt.Sprint("back-", w.revivals)
+	id := all[w.adminRand.IntN(len(all))].ID
+	w.undeletes++
+	name := fmt.Sprint("back-", w.undeletes)
 	r.request(fmt.Sprintf("bring back %d as %s", id, name), func(ctx context.Context) error {
 		_, err := r.all.Undelete(ctx, auth.Identity{}, id, name)
 		return err

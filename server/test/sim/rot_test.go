@@ -18,9 +18,9 @@ import (
 //
 // flipBit spares the last append to the WAL, and any unsynced write after it. After a power failure, package
 // wal cannot distinguish a flipped bit there from a torn write.
-func rot(w *world, r *process) {
+func flipBit(w *world, r *process) {
 	m := r.m
-	name := w.anyFile(m)
+	name := w.randomFile(m)
 	if name == "" {
 		return
 	}
@@ -33,7 +33,7 @@ func rot(w *world, r *process) {
 		return
 	}
 	at := w.rng.Int64N(size)
-	if m.lastSynced.holds(name, at) || m.lastWrite.holds(name, at) {
+	if m.lastSynced.contains(name, at) || m.lastWrite.contains(name, at) {
 		return
 	}
 	if err := m.disk.InjectBitRot(name, at*8+w.rng.Int64N(8)); err != nil {
@@ -41,16 +41,16 @@ func rot(w *world, r *process) {
 	}
 	w.tracef("a bit of %s at offset %d of member %d flips", name, at, m.id)
 	w.stats[flipsCount]++
-	m.rotten = true
+	m.hasBitFlip = true
 	if w.chance(0.5) {
 		r.crash(w.chance(0.5))
 	}
 }
 
 // randomFile returns one of a member's WAL or engine files.
-func (w *world) anyFile(m *member) string {
+func (w *world) randomFile(m *member) string {
 	var files []string
-	for g := range w.truth.groups {
+	for g := range w.oracle.groups {
 		dir := groupDir(firstGroup + state.GroupID(g))
 		engines, err := m.disk.List(dir)
 		if err != nil {
@@ -75,9 +75,9 @@ func (w *world) anyFile(m *member) string {
 
 // explainedByBitFlip reports whether the member has a flipped bit. If so, it checks that err names the file
 // and the offset, and repairs the bit.
-func (r *process) foundRot(err error) bool {
+func (r *process) explainedByBitFlip(err error) bool {
 	w, m := r.w, r.m
-	if !m.rotten {
+	if !m.hasBitFlip {
 		return false
 	}
 	corrupt := errors.Is(err, wal.ErrCorrupt) || errors.Is(err, engine.ErrCorrupt) || errors.Is(err, replica.ErrLogInconsistent)
@@ -86,7 +86,7 @@ func (r *process) foundRot(err error) bool {
 		w.failf("member %d stops for a flipped bit and does not say so with file and offset: %v", m.id, err)
 	}
 	w.stats[detectedCount]++
-	m.rotten = false
+	m.hasBitFlip = false
 	m.disk.ClearBitRot()
 	return true
 }

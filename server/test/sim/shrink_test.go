@@ -10,12 +10,12 @@ import (
 // part is something that shrinking can omit from a run: a client operation or a fault. Omitting it changes
 // the run, but the other clients and the nemesis have their own random number generators, and continue as
 // before.
-type part struct{ who, number int }
+type part struct{ actor, number int }
 
 // shouldOmit reports whether a part is omitted from this run, and records the part if it is not.
-func (w *world) left(who, number int) bool {
+func (w *world) shouldOmit(who, number int) bool {
 	p := part{who, number}
-	if w.leave[p] {
+	if w.omitted[p] {
 		return true
 	}
 	w.parts = append(w.parts, p)
@@ -24,62 +24,62 @@ func (w *world) left(who, number int) bool {
 
 // shrink searches for a smaller run that fails the same check. It omits ever smaller chunks of parts, faults
 // first, and continues from each run that still fails. It stops after the given number of runs.
-func shrink(failed outcome, runs int, again func(leave map[part]bool) outcome) (smaller outcome, leave map[part]bool) {
-	leave = map[part]bool{}
+func shrink(failed outcome, runs int, again func(omitted map[part]bool) outcome) (smaller outcome, omitted map[part]bool) {
+	omitted = map[part]bool{}
 	for share := 2; runs > 0; share *= 2 {
 		parts := slices.Clone(failed.parts)
-		slices.SortStableFunc(parts, func(a, b part) int { return min(a.who, 0) - min(b.who, 0) })
+		slices.SortStableFunc(parts, func(a, b part) int { return min(a.actor, 0) - min(b.actor, 0) })
 		size := max(1, len(parts)/share)
 		shrunk := false
 		for from := 0; from < len(parts) && runs > 0; from += size {
 			runs--
 			try := map[part]bool{}
-			for p := range leave {
+			for p := range omitted {
 				try[p] = true
 			}
 			for _, p := range parts[from:min(from+size, len(parts))] {
 				try[p] = true
 			}
 			if out := again(try); out.kind == failed.kind && len(out.parts) < len(failed.parts) {
-				failed, leave, shrunk = out, try, true
+				failed, omitted, shrunk = out, try, true
 			}
 		}
 		if size == 1 && !shrunk {
 			break
 		}
 	}
-	return failed, leave
+	return failed, omitted
 }
 
 // formatOmitted formats parts as ranges. For example, "n3-7,0:1-40" means faults 3 to 7, and operations 1 to
 // 40 of the first client.
-func leftText(leave map[part]bool) string {
-	parts := make([]part, 0, len(leave))
-	for p := range leave {
+func formatOmitted(omitted map[part]bool) string {
+	parts := make([]part, 0, len(omitted))
+	for p := range omitted {
 		parts = append(parts, p)
 	}
 	slices.SortFunc(parts, func(a, b part) int {
-		if a.who != b.who {
-			return a.who - b.who
+		if a.actor != b.actor {
+			return a.actor - b.actor
 		}
 		return a.number - b.number
 	})
 	var text []string
 	for i := 0; i < len(parts); {
 		j := i + 1
-		for j < len(parts) && parts[j].who == parts[i].who && parts[j].number == parts[j-1].number+1 {
+		for j < len(parts) && parts[j].actor == parts[i].actor && parts[j].number == parts[j-1].number+1 {
 			j++
 		}
-		text = append(text, fmt.Sprintf("%d:%d-%d", parts[i].who, parts[i].number, parts[j-1].number))
+		text = append(text, fmt.Sprintf("%d:%d-%d", parts[i].actor, parts[i].number, parts[j-1].number))
 		i = j
 	}
 	return strings.ReplaceAll(strings.Join(text, ","), "-1:", "n")
 }
 
-func parseLeft(text string) (map[part]bool, error) {
-	leave := map[part]bool{}
+func parseOmitted(text string) (map[part]bool, error) {
+	omitted := map[part]bool{}
 	if text == "" {
-		return leave, nil
+		return omitted, nil
 	}
 	for _, s := range strings.Split(strings.ReplaceAll(text, "n", "-1:"), ",") {
 		who, numbers, _ := strings.Cut(s, ":")
@@ -97,8 +97,8 @@ func parseLeft(text string) (map[part]bool, error) {
 			return nil, err
 		}
 		for n := first; n <= last; n++ {
-			leave[part{w, n}] = true
+			omitted[part{w, n}] = true
 		}
 	}
-	return leave, nil
+	return omitted, nil
 }

@@ -28,12 +28,12 @@ var (
 
 // TestSim runs random seeds, and prints the seed of each failure.
 func TestSim(t *testing.T) {
-	leave, err := parseLeft(*flagLeave)
+	omitted, err := parseOmitted(*flagLeave)
 	if err != nil {
 		t.Fatalf("-sim.leave: %v", err)
 	}
 	if *flagSeed != 0 {
-		out := simulate(t, *flagSeed, planted(*flagPlant), leave, traceTo(testing.Verbose()))
+		out := simulate(t, *flagSeed, injectedBug(*flagPlant), omitted, traceTo(testing.Verbose()))
 		t.Logf("seed %d: %s; trace %x", out.seed, out.stats, out.trace)
 		if out.failure != "" {
 			t.Fatalf("seed %d: %s", out.seed, out.failure)
@@ -61,7 +61,7 @@ func runNewSeeds(t *testing.T, count int) {
 			failures++
 			t.Errorf("seed %d fails, replay it with: go test ./server/test/sim -run TestSim$ -v -sim.seed=%d\n%s", r.Seed, r.Seed, r.Failure)
 			if failures == 1 && !r.Died {
-				explain(t, r.Seed)
+				shrinkAndReport(t, r.Seed)
 			}
 		}
 		if time.Since(told) > 30*time.Second {
@@ -76,18 +76,18 @@ func runNewSeeds(t *testing.T, count int) {
 }
 
 // shrinkAndReport shrinks a failed run, and prints what remains of it.
-func explain(t *testing.T, seed uint64) {
+func shrinkAndReport(t *testing.T, seed uint64) {
 	t.Helper()
-	failed := simulate(t, seed, planted(*flagPlant), nil, nil)
+	failed := simulate(t, seed, injectedBug(*flagPlant), nil, nil)
 	if failed.failure == "" {
 		t.Errorf("seed %d does not fail again: its run is not deterministic", seed)
 		return
 	}
-	small, leave := shrink(failed, *flagShrink, func(leave map[part]bool) outcome {
-		return simulate(t, seed, planted(*flagPlant), leave, nil)
+	small, omitted := shrink(failed, *flagShrink, func(omitted map[part]bool) outcome {
+		return simulate(t, seed, injectedBug(*flagPlant), omitted, nil)
 	})
 	t.Logf("seed %d needs %d of %d operations and faults; the nemesis did\n  %s\nreplay that with: go test ./server/test/sim -run TestSim$ -v -sim.seed=%d -sim.leave=%s\n%s",
-		seed, len(small.parts), len(failed.parts), strings.Join(small.faults, "\n  "), seed, leftText(leave), small.failure)
+		seed, len(small.parts), len(failed.parts), strings.Join(small.faults, "\n  "), seed, formatOmitted(omitted), small.failure)
 }
 
 func traceTo(wanted bool) io.Writer {
@@ -100,7 +100,7 @@ func traceTo(wanted bool) io.Writer {
 // maxRunTime is how long a run may take. Most take less than a second.
 const maxRunTime = 5 * time.Minute
 
-func simulate(t *testing.T, seed uint64, fault planted, leave map[part]bool, trace io.Writer) outcome {
+func simulate(t *testing.T, seed uint64, fault injectedBug, omitted map[part]bool, trace io.Writer) outcome {
 	t.Helper()
 	// Package driver pools timers, and a timer from one bubble cannot be used in another. The second garbage
 	// collection empties the pool.
@@ -110,25 +110,25 @@ func simulate(t *testing.T, seed uint64, fault planted, leave map[part]bool, tra
 	// it.
 	tooLong := time.AfterFunc(maxRunTime, func() { panic(fmt.Sprintf("seed %d runs for more than %s", seed, maxRunTime)) })
 	defer tooLong.Stop()
-	w := newWorld(seed, fault, leave, trace)
+	w := newWorld(seed, fault, omitted, trace)
 	synctest.Test(t, func(t *testing.T) {
 		// Raft draws its election timeouts from crypto/rand.
 		cryptotest.SetGlobalRandom(t, seed)
 		w.try(w.run)
-		w.endAll()
+		w.shutDown()
 	})
 	w.try(w.checkHistories)
 	return w.outcome()
 }
 
 // The same seed produces the same run, step by step.
-func TestSameSeedSameRun(t *testing.T) { testSameSeedSameRun(t, 0, 2) }
+func TestDeterminism(t *testing.T) { testDeterminism(t, 0, 2) }
 
-func TestSoakSameSeedSameRun(t *testing.T) { testSameSeedSameRun(t, 2, 8) }
+func TestSoakDeterminism(t *testing.T) { testDeterminism(t, 2, 8) }
 
-func testSameSeedSameRun(t *testing.T, firstSeed, endSeed uint64) {
+func testDeterminism(t *testing.T, firstSeed, endSeed uint64) {
 	for seed := firstSeed; seed < endSeed; seed++ {
-		a, b := simulate(t, seed+100, plantNone, nil, nil), simulate(t, seed+100, plantNone, nil, nil)
+		a, b := simulate(t, seed+100, bugNone, nil, nil), simulate(t, seed+100, bugNone, nil, nil)
 		if !reflect.DeepEqual(a, b) {
 			t.Errorf("seed %d: two runs differ:\n%+v\n%+v", seed+100, a, b)
 		}
@@ -140,20 +140,20 @@ func TestShrink(t *testing.T) {
 	const large = 100 // parts; a run that fails right away cannot shrink much
 	var failed outcome
 	for seed := uint64(1); failed.failure == "" || len(failed.parts) < large; seed++ {
-		if failed = simulate(t, seed, plantStaleRead, nil, nil); seed > 100 {
+		if failed = simulate(t, seed, bugStaleRead, nil, nil); seed > 100 {
 			t.Fatal("no failure to shrink")
 		}
 	}
-	again := func(leave map[part]bool) outcome {
-		return simulate(t, failed.seed, plantStaleRead, leave, nil)
+	again := func(omitted map[part]bool) outcome {
+		return simulate(t, failed.seed, bugStaleRead, omitted, nil)
 	}
-	small, leave := shrink(failed, 60, again)
+	small, omitted := shrink(failed, 60, again)
 	if len(small.parts) > len(failed.parts)/2 {
 		t.Errorf("%d of %d parts are left", len(small.parts), len(failed.parts))
 	}
-	read, err := parseLeft(leftText(leave))
-	if err != nil || !reflect.DeepEqual(read, leave) {
-		t.Fatalf("what is left out reads back as %v, %v; want %v", read, err, leave)
+	read, err := parseOmitted(formatOmitted(omitted))
+	if err != nil || !reflect.DeepEqual(read, omitted) {
+		t.Fatalf("what is left out reads back as %v, %v; want %v", read, err, omitted)
 	}
 	if replayed := again(read); replayed.trace != small.trace || replayed.failure != small.failure {
 		t.Errorf("the shrunk run replays as %q, want %q", replayed.failure, small.failure)

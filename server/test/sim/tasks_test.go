@@ -21,14 +21,14 @@ const (
 	// parked is yielded by a task that sleeps until it is resumed explicitly.
 	parked = int64(-1)
 	// taskDone is yielded by a task when it finishes.
-	ended = int64(-2)
+	taskDone = int64(-2)
 )
 
 func newTask() *task {
 	t := &task{}
 	t.next, t.stop = iter.Pull(func(yield func(int64) bool) {
 		t.yield = yield
-		for more := true; more; more = yield(ended) {
+		for more := true; more; more = yield(taskDone) {
 			t.do()
 			t.do = nil
 		}
@@ -40,32 +40,32 @@ func newTask() *task {
 func (r *process) spawn(do func()) {
 	w := r.w
 	var t *task
-	if n := len(w.idle); n > 0 {
-		t, w.idle = w.idle[n-1], w.idle[:n-1]
+	if n := len(w.idleTasks); n > 0 {
+		t, w.idleTasks = w.idleTasks[n-1], w.idleTasks[:n-1]
 	} else {
 		t = newTask()
 	}
 	t.do = do
 	r.tasks = append(r.tasks, t)
-	r.goOn(t)
+	r.resume(t)
 }
 
 // resume runs a task until it yields.
-func (r *process) goOn(t *task) {
+func (r *process) resume(t *task) {
 	before := r.fs.task
 	r.fs.task = t
 	wait, more := t.next()
 	r.fs.task = before
 	switch {
-	case !more || wait == ended:
+	case !more || wait == taskDone:
 		if i := slices.Index(r.tasks, t); i >= 0 {
 			r.tasks = slices.Delete(r.tasks, i, i+1)
 		}
 		if more {
-			r.w.idle = append(r.w.idle, t)
+			r.w.idleTasks = append(r.w.idleTasks, t)
 		}
 	case wait != parked:
-		r.after(wait, func() { r.goOn(t) })
+		r.after(wait, func() { r.resume(t) })
 	}
 }
 
@@ -83,7 +83,7 @@ func (r *process) suspend(wait int64) error {
 }
 
 // stopTasks stops all tasks except the running one.
-func (r *process) endTasks() {
+func (r *process) stopTasks() {
 	tasks := r.tasks
 	r.tasks = nil
 	for _, t := range tasks {

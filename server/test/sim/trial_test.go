@@ -13,28 +13,28 @@ type trial struct {
 	name string
 	// guaranteed is set if the server provides the guarantee that the trial checks. Otherwise the trial runs
 	// only with its injected bug, or with -sim.trial.
-	kept    bool
-	planted planted
-	prepare func(p *profile)
-	run     func(w *world)
+	guaranteed bool
+	bug        injectedBug
+	prepare    func(p *profile)
+	run        func(w *world)
 }
 
 var trials = []trial{
-	{"hung leader", true, plantHungLeader, nil, hungLeader},
-	{"idle leader", true, plantIdleLeader, nil, idleLeader},
-	{"closed connections", true, plantDeposed, nil, closedConnections},
-	{"late writes", true, plantLateWrites, nil, lateWrites},
-	{"returning follower", true, plantEndlessSnapshots, smallLog, returningFollower},
-	{"empty member", true, plantForgetful, nil, returnsEmpty},
-	{"empty first member", true, plantForgetfulFirst, beginAlone, firstReturnsEmpty},
+	{"hung leader", true, bugHungLeader, nil, hungLeader},
+	{"idle leader", true, bugStalledLeader, nil, stalledLeader},
+	{"closed connections", true, bugElectionOnDisconnect, nil, closedConnections},
+	{"late writes", true, bugLateWrites, nil, lateWrites},
+	{"returning follower", true, bugEndlessSnapshots, smallLog, returningFollower},
+	{"empty member", true, bugSilentPeerIsEmpty, nil, restartEmpty},
+	{"empty first member", true, bugSoleMemberNoWait, bootstrapAlone, restartFirstEmpty},
 }
 
 // chooseTrial adds a trial to a fraction of the seeds, and shortens their fault phase. It has its own random
 // number generator, so that it does not affect the rest of the profile.
 func (p *profile) chooseTrial(w *world) {
 	rng := rand.New(rand.NewPCG(w.seed, 998))
-	wanted := slices.DeleteFunc(slices.Clone(trials), func(t trial) bool { return !t.kept && t.planted != w.planted })
-	chosen := func(t trial) bool { return t.planted == w.planted || t.name == *flagTrial }
+	wanted := slices.DeleteFunc(slices.Clone(trials), func(t trial) bool { return !t.guaranteed && t.bug != w.bug })
+	chosen := func(t trial) bool { return t.bug == w.bug || t.name == *flagTrial }
 	if i := slices.IndexFunc(trials, chosen); i >= 0 {
 		p.trial = &trials[i]
 	} else if len(wanted) > 0 && rng.IntN(3) == 0 {
@@ -44,7 +44,7 @@ func (p *profile) chooseTrial(w *world) {
 		return
 	}
 	p.duration /= 2
-	p.newLeader, p.fillLog = false, false
+	p.electNewMember, p.checkWALReclaim = false, false
 	if p.trial.prepare != nil {
 		p.trial.prepare(p)
 	}
@@ -64,17 +64,17 @@ func (w *world) runTrial() {
 
 // growTo adds voters until the cluster has the given number, and reports whether it succeeded.
 func (w *world) growTo(voters int) bool {
-	enough := func() bool { return len(w.truth.first.group.conf.Voters) >= voters }
-	for deadline := w.now + healTime; !enough() && w.now < deadline; w.runUntil(w.now+w.p.tick, nil) {
+	enough := func() bool { return len(w.oracle.defaultKeyspace.group.conf.Voters) >= voters }
+	for deadline := w.now + recoveryTimeout; !enough() && w.now < deadline; w.runUntil(w.now+w.p.tick, nil) {
 		l := w.leader()
-		if l == nil || l.changing != nil {
+		if l == nil || l.pendingChange != nil {
 			continue
 		}
 		if learners := l.first.machine().ConfState().Learners; len(learners) > 0 {
-			w.change(l, state.MemberChange{Kind: state.Promote, Member: state.Member{ID: learners[0]}})
+			w.requestChange(l, state.MemberChange{Kind: state.Promote, Member: state.Member{ID: learners[0]}})
 			continue
 		}
-		w.change(l, state.MemberChange{Kind: state.AddVoter, Member: newcomer(w.members[len(w.members)-1].id + 1)})
+		w.requestChange(l, state.MemberChange{Kind: state.AddVoter, Member: memberWithID(w.members[len(w.members)-1].id + 1)})
 	}
 	if enough() {
 		w.settle()
@@ -84,16 +84,16 @@ func (w *world) growTo(voters int) bool {
 
 // voters returns the voters of the first group.
 func (w *world) voters() (all []*member) {
-	for _, id := range w.truth.first.group.conf.Voters {
+	for _, id := range w.oracle.defaultKeyspace.group.conf.Voters {
 		all = append(all, w.member(id))
 	}
 	return all
 }
 
 // electionTimeout returns the election timeout of the member with the slowest clock.
-func (w *world) electionTime() (longest int64) {
+func (w *world) electionTimeout() (longest int64) {
 	for _, m := range w.members {
-		longest = max(longest, electionTicks*m.untilTick())
+		longest = max(longest, electionTicks*m.tickInterval())
 	}
 	return longest
 }
@@ -104,9 +104,9 @@ type writer struct {
 	to      *member
 	padding string
 	// timeout is how long the writer waits for a response. pause is the mean delay between two puts.
-	limit, pause int64
-	ended        bool
-	ops          []*op
+	timeout, pause int64
+	ended          bool
+	ops            []*op
 }
 
 func (c *writer) write() {
@@ -119,15 +119,15 @@ func (c *writer) write() {
 		again(nil)
 		return
 	}
-	o := &op{in: w.truth.first, kind: opPut, writes: []pair{{w.rng.IntN(w.p.keys), w.freshValue() + c.padding}}, limit: c.limit, then: again}
+	o := &op{keyspace: w.oracle.defaultKeyspace, kind: opPut, writes: []pair{{w.rng.IntN(w.p.keys), w.freshValue() + c.padding}}, timeout: c.timeout, onDone: again}
 	c.ops = append(c.ops, o)
-	w.call(c.to.process, o)
+	w.submit(c.to.process, o)
 }
 
 // acknowledged counts the puts that were acknowledged.
 func (c *writer) acknowledged() (n int) {
 	for _, o := range c.ops {
-		if o.known {
+		if o.outcomeKnown {
 			n++
 		}
 	}
@@ -135,9 +135,9 @@ func (c *writer) acknowledged() (n int) {
 }
 
 // startWriters starts a writer for each voter. They run until the caller calls end.
-func (w *world) writing(limit, pause int64, padding string) (writers []*writer, end func()) {
+func (w *world) startWriters(limit, pause int64, padding string) (writers []*writer, end func()) {
 	for _, m := range w.voters() {
-		c := &writer{w: w, to: m, limit: limit, pause: pause, padding: padding}
+		c := &writer{w: w, to: m, timeout: limit, pause: pause, padding: padding}
 		writers = append(writers, c)
 		c.write()
 	}

@@ -14,19 +14,19 @@ import (
 
 // oracle records what the members have applied and published. The first member to reach an index or a
 // revision defines it, and all other members are compared with that.
-type truth struct {
+type oracle struct {
 	// groups has the per-group records, in order of group ID.
-	groups []*groupTruth
+	groups []*groupOracle
 	// defaultKeyspace is the default keyspace, and findSoftDeleted is the most recently deleted one. keyspaces
 	// has every keyspace that has ever existed. current has the keyspaces at the newest index, except the
 	// default one.
-	first, gone *keyspace
-	keyspaces   map[state.KeyspaceID]*keyspace
-	current     []*keyspace
+	defaultKeyspace, lastDeleted *keyspace
+	keyspaces                    map[state.KeyspaceID]*keyspace
+	current                      []*keyspace
 	// byName maps each name to the newest keyspace that has or had it.
-	named map[string]*keyspace
+	byName map[string]*keyspace
 	// placements has the placements of all keyspaces.
-	places map[state.KeyspaceID]*place
+	placements map[state.KeyspaceID]*placement
 	// leaving has the members that are marked for removal.
 	leaving []uint64
 	// values maps every value that was put to the logical time at which it was first applied.
@@ -34,8 +34,8 @@ type truth struct {
 }
 
 // groupOracle records what the members have applied in one group.
-type groupTruth struct {
-	*truth
+type groupOracle struct {
+	*oracle
 	id state.GroupID
 	// entries are the applied entries by index.
 	entries map[uint64]entryID
@@ -52,21 +52,21 @@ type groupTruth struct {
 	// votersSince is the index since which the group has had its current voters.
 	votersSince uint64
 	// placementFence is state.Machine.PlacementFence after the newest entry.
-	displacedAt uint64
+	placementFence uint64
 
-	// leasesBefore has the leases that existed before the entries being applied. leasesWithDeletes has the
+	// placementLeases has the leases that existed before the entries being applied. leasesWithDeletes has the
 	// leases whose keys these entries delete.
-	before     []leasesBefore
-	leasesGone []goneLease
+	leasesBefore      []placementLeases
+	leasesWithDeletes []placementLease
 }
 
-type leasesBefore struct {
-	in  *place
+type placementLeases struct {
+	in  *placement
 	ids []lease.ID
 }
 
-type goneLease struct {
-	in *place
+type placementLease struct {
+	in *placement
 	id lease.ID
 }
 
@@ -83,41 +83,41 @@ type entryID struct {
 	digest uint64
 }
 
-func (t *truth) init() {
-	*t = truth{values: map[string]int64{}, named: map[string]*keyspace{}}
-	t.first = newKeyspace(t.group(firstGroup), state.DefaultKeyspace, "default")
-	t.keyspaces = map[state.KeyspaceID]*keyspace{t.first.id: t.first}
-	t.places = map[state.KeyspaceID]*place{t.first.id: t.first.place}
+func (t *oracle) init() {
+	*t = oracle{values: map[string]int64{}, byName: map[string]*keyspace{}}
+	t.defaultKeyspace = newKeyspace(t.group(firstGroup), state.DefaultKeyspace, "default")
+	t.keyspaces = map[state.KeyspaceID]*keyspace{t.defaultKeyspace.id: t.defaultKeyspace}
+	t.placements = map[state.KeyspaceID]*placement{t.defaultKeyspace.id: t.defaultKeyspace.placement}
 }
 
 // group returns the oracle of a group, creating it if necessary.
-func (t *truth) group(id state.GroupID) *groupTruth {
+func (t *oracle) group(id state.GroupID) *groupOracle {
 	for next := firstGroup + state.GroupID(len(t.groups)); next <= id; next++ {
-		t.groups = append(t.groups, &groupTruth{
-			truth: t, id: next, entries: map[uint64]entryID{}, digests: map[uint64]uint64{},
+		t.groups = append(t.groups, &groupOracle{
+			oracle: t, id: next, entries: map[uint64]entryID{}, digests: map[uint64]uint64{},
 			proposals: map[proposal]uint64{}, leaders: map[uint64]uint64{},
 		})
 	}
 	return t.groups[id-firstGroup]
 }
 
-func (t *groupTruth) isFirst() bool { return t.id == firstGroup }
+func (t *groupOracle) isFirst() bool { return t.id == firstGroup }
 
 // recordLeader checks that a term has only one leader.
-func (t *groupTruth) leads(w *world, term, id uint64) {
+func (t *groupOracle) recordLeader(w *world, term, id uint64) {
 	was, ok := t.leaders[term]
 	if ok && was != id {
-		w.failf("members %s and %d both lead in term %d", nameIn(was, t.id), id, term)
+		w.failf("members %s and %d both lead in term %d", memberLabel(was, t.id), id, term)
 	}
 	if !ok {
 		t.leaders[term] = id
 		w.stats[leadersCount]++
-		w.tracef("%s leads in term %d", nameIn(id, t.id), term)
+		w.tracef("%s leads in term %d", memberLabel(id, t.id), term)
 	}
 }
 
 // beforeApply checks that all members apply the same entries.
-func (t *groupTruth) applying(g *groupHost, a *replica.Apply) {
+func (t *groupOracle) beforeApply(g *groupDriver, a *replica.Apply) {
 	w := g.r.w
 	for _, e := range a.Entries {
 		h := fnv.New64a()
@@ -131,19 +131,19 @@ func (t *groupTruth) applying(g *groupHost, a *replica.Apply) {
 		if e.GetType() != raftpb.EntryNormal || len(e.GetData()) == 0 {
 			continue
 		}
-		t.once(g, e)
+		t.checkUniqueProposal(g, e)
 		if !ok {
-			t.noteLife(g, e.GetIndex(), e.GetData())
+			t.recordLifecycle(g, e.GetIndex(), e.GetData())
 		}
 	}
-	t.before, t.leasesGone = t.before[:0], nil
-	for p, s := range t.on(g.machine()) {
-		t.before = append(t.before, leasesBefore{p, s.Leases().List()})
+	t.leasesBefore, t.leasesWithDeletes = t.leasesBefore[:0], nil
+	for p, s := range t.usableOn(g.machine()) {
+		t.leasesBefore = append(t.leasesBefore, placementLeases{p, s.Leases().List()})
 	}
 }
 
 // checkUniqueProposal checks that no proposal ID is used twice.
-func (t *groupTruth) once(g *groupHost, e *raftpb.Entry) {
+func (t *groupOracle) checkUniqueProposal(g *groupDriver, e *raftpb.Entry) {
 	origin, seq, ok := state.PeekOrigin(e.GetData())
 	if !ok {
 		g.r.w.failf("member %s applies index %d, which nobody proposed", g, e.GetIndex())
@@ -156,7 +156,7 @@ func (t *groupTruth) once(g *groupHost, e *raftpb.Entry) {
 }
 
 // afterApply checks the invariants that must hold after each apply.
-func (t *groupTruth) applied(g *groupHost, terms []uint64, done replica.Applied) {
+func (t *groupOracle) afterApply(g *groupDriver, terms []uint64, done replica.Applied) {
 	m, w := g.machine(), g.r.w
 	g.durable.appliedIndex = max(g.durable.appliedIndex, done.Index)
 	if done.Index > t.index {
@@ -164,30 +164,30 @@ func (t *groupTruth) applied(g *groupHost, terms []uint64, done replica.Applied)
 			t.votersSince = done.Index
 		}
 		t.index, t.conf = done.Index, m.ConfState()
-		t.list(w, m)
+		t.syncKeyspaces(w, m)
 		if t.isFirst() {
 			t.leaving = m.Leaving()
 		}
 		t.checkMembers(w, m)
 	}
-	for _, before := range t.before {
-		s := before.in.of(m)
+	for _, before := range t.leasesBefore {
+		s := before.in.keyspaceOn(m)
 		for _, id := range before.ids {
 			if s == nil {
 				break // The keyspace was deleted.
 			}
 			if _, ok := s.Leases().Lookup(id); !ok {
-				w.leaseEnded(g, before.in, id, terms)
+				w.checkLeaseEnded(g, before.in, id, terms)
 			}
 		}
 	}
-	for _, d := range t.leasesGone {
-		s := d.in.of(m)
+	for _, d := range t.leasesWithDeletes {
+		s := d.in.keyspaceOn(m)
 		if s == nil {
 			continue
 		}
 		if _, ok := s.Leases().Lookup(d.id); ok {
-			w.failf("member %s deletes a key of lease %x%s, which goes on", g, d.id, d.in.in)
+			w.failf("member %s deletes a key of lease %x%s, which goes on", g, d.id, d.in.keyspace)
 		}
 	}
 	if done.Index%4 == 0 {
@@ -196,14 +196,14 @@ func (t *groupTruth) applied(g *groupHost, terms []uint64, done replica.Applied)
 	}
 }
 
-func (t *groupTruth) installed(g *groupHost, index uint64) {
+func (t *groupOracle) afterSnapshotInstall(g *groupDriver, index uint64) {
 	t.compare(g, index)
 	g.r.w.checkAttached(g)
 }
 
 // compare checks that members have the same state at the same applied index: the membership, and each
 // keyspace's keys, history, leases and alarms.
-func (t *groupTruth) compare(g *groupHost, index uint64) {
+func (t *groupOracle) compare(g *groupDriver, index uint64) {
 	m, w := g.machine(), g.r.w
 	h := fnv.New64a()
 	fmt.Fprint(h, m.ConfState(), m.ClusterID())

@@ -17,35 +17,35 @@ import (
 // watcher is a client that watches keys. It connects to a member, waits for a while,
 // reads all or some of the events, and then connects again, mostly to another member.
 type watcher struct {
-	w      *world
-	in     *keyspace
-	prefix string
+	w        *world
+	keyspace *keyspace
+	prefix   string
 	// prevKV is set if the watcher requests previous values.
-	prev bool
+	prevKV bool
 	// nextRev is the first revision that the watcher has not received.
-	next int64
+	nextRev int64
 
 	process *process
 	stream  *watch.Stream
 	hub     *watch.Hub // the hub that stream belongs to
 }
 
-var errEnough = errors.New("enough")
+var errStopWatching = errors.New("enough")
 
-func (w *world) beginWatchers() {
+func (w *world) startWatchers() {
 	for i := range w.p.watchers {
-		w.watchKeyspace(w.truth.first, []string{"", "k", "lease/"}[i%3])
+		w.watchKeyspace(w.oracle.defaultKeyspace, []string{"", "k", "lease/"}[i%3])
 	}
 }
 
 // watchKeyspace adds a watcher of a prefix.
 func (w *world) watchKeyspace(k *keyspace, prefix string) {
-	x := &watcher{w: w, in: k, prefix: prefix, prev: w.chance(0.5), next: 1}
+	x := &watcher{w: w, keyspace: k, prefix: prefix, prevKV: w.chance(0.5), nextRev: 1}
 	if seen, _ := k.acked(); seen > 0 { // Resume after the last revision seen under this name.
-		x.next = seen + 1
+		x.nextRev = seen + 1
 	}
-	w.watches = append(w.watches, x)
-	w.after(w.about(second), x.connect)
+	w.watchers = append(w.watchers, x)
+	w.after(w.jitter(second), x.connect)
 }
 
 // hubOf returns the watch hub of a keyspace, or nil if the process does not have the keyspace.
@@ -53,13 +53,13 @@ func (r *process) hubOf(k *keyspace) *watch.Hub {
 	if k.id == state.DefaultKeyspace {
 		return r.first.hub
 	}
-	s := r.seen(k)
+	s := r.clientView(k)
 	if s == nil {
 		return nil
 	}
-	hub := r.hostFor(k).Hub()
+	hub := r.handleFor(k).Hub()
 	// Clients may still read from the keyspace's previous placement, which the hub no longer follows.
-	there := r.w.truth.places[s.ID()] == k.placeAt(r.first.applied())
+	there := r.w.oracle.placements[s.ID()] == k.placementAt(r.first.applied())
 	if there && hub.Rev() != s.KV().Rev() { // A stream would wait forever.
 		r.w.failf("member %d: revision %d is published and %d readable%s", r.m.id, hub.Rev(), s.KV().Rev(), k)
 	}
@@ -67,33 +67,33 @@ func (r *process) hubOf(k *keyspace) *watch.Hub {
 }
 
 func (x *watcher) connect() {
-	if x.w.calm || x.in.over() {
+	if x.w.healing || x.keyspace.isDeleted() {
 		return
 	}
-	if r := x.w.anyProcess(); r != nil {
+	if r := x.w.randomProcess(); r != nil {
 		x.connectTo(r)
 	}
-	x.w.after(x.w.about(second), x.read)
+	x.w.after(x.w.jitter(second), x.read)
 }
 
 func (x *watcher) connectTo(r *process) {
-	hub := r.hubOf(x.in)
+	hub := r.hubOf(x.keyspace)
 	if hub == nil {
 		return
 	}
 	x.process, x.hub, x.stream = r, hub, hub.NewStream()
-	req := watch.Request{Key: []byte(x.prefix), End: []byte{0}, StartRevision: x.next, PrevKV: x.prev}
+	req := watch.Request{Key: []byte(x.prefix), End: []byte{0}, StartRevision: x.nextRev, PrevKV: x.prevKV}
 	if x.prefix != "" {
 		req.End = []byte(x.prefix[:len(x.prefix)-1] + string(x.prefix[len(x.prefix)-1]+1))
 	}
-	x.w.tracef("watcher of %q%s goes on at %d on %d", x.prefix, x.in, x.next, r.m.id)
+	x.w.tracef("watcher of %q%s goes on at %d on %d", x.prefix, x.keyspace, x.nextRev, r.m.id)
 	if err := x.stream.Create(context.Background(), req); err != nil {
 		x.w.failf("watch on member %d: %v", r.m.id, err)
 	}
 }
 
 func (x *watcher) read() {
-	if x.w.calm {
+	if x.w.healing {
 		return
 	}
 	responses := noLimit
@@ -101,7 +101,7 @@ func (x *watcher) read() {
 		responses = 1 + x.w.rng.IntN(4)
 	}
 	x.collect(responses)
-	x.w.after(x.w.about(300*millisecond), x.connect)
+	x.w.after(x.w.jitter(300*millisecond), x.connect)
 }
 
 // collect reads events up to the newest published revision, but at most the given number of responses. It
@@ -116,7 +116,7 @@ func (x *watcher) collect(responses int) {
 		s.Close() // The process has exited or is paused.
 		return
 	}
-	if hub := r.hubOf(x.in); hub == nil || hub != x.hub || x.next > hub.Rev()+1 {
+	if hub := r.hubOf(x.keyspace); hub == nil || hub != x.hub || x.nextRev > hub.Rev()+1 {
 		s.Close() // The keyspace was deleted or undeleted, or the member does not have the revision yet.
 		return
 	}
@@ -132,24 +132,24 @@ func (x *watcher) collect(responses int) {
 		got = append(got, resp.Events()...)
 		responses--
 		switch {
-		case resp.Canceled && x.w.planted == plantUntold && slices.Contains(x.in.breaks, resp.CompactRevision):
-			x.complete(got, x.hub.Rev())
-			return errEnough
+		case resp.Canceled && x.w.bug == bugCompactionNotReported && slices.Contains(x.keyspace.revGaps, resp.CompactRevision):
+			x.checkComplete(got, x.hub.Rev())
+			return errStopWatching
 		case resp.Canceled:
-			x.compacted(got, resp.CompactRevision)
-			return errEnough
+			x.checkCompacted(got, resp.CompactRevision)
+			return errStopWatching
 		case resp.WatchID == watch.InvalidID:
-			x.complete(got, resp.Revision)
-			return errEnough
+			x.checkComplete(got, resp.Revision)
+			return errStopWatching
 		case responses <= 0 && len(got) > 0:
 			// A client that disconnects here resumes after the last revision that it saw, so that revision
 			// must be complete.
-			x.complete(got, got[len(got)-1].Kv.ModRevision)
-			return errEnough
+			x.checkComplete(got, got[len(got)-1].Kv.ModRevision)
+			return errStopWatching
 		}
 		return nil
 	})
-	if !errors.Is(err, errEnough) {
+	if !errors.Is(err, errStopWatching) {
 		x.w.failf("watch on member %d: %v", r.m.id, err)
 	}
 }
@@ -163,35 +163,35 @@ func (x *watcher) drain(r *process) {
 }
 
 // checkComplete checks that the watcher received every event up to rev exactly once and in order.
-func (x *watcher) complete(got []*mvccpb.Event, rev int64) {
-	for _, at := range x.in.breaks {
-		if x.next < at && at <= rev {
+func (x *watcher) checkComplete(got []*mvccpb.Event, rev int64) {
+	for _, at := range x.keyspace.revGaps {
+		if x.nextRev < at && at <= rev {
 			x.w.failf("watcher of %q%s on member %d goes on from revision %d to %d, although the keyspace has other contents since %d",
-				x.prefix, x.in, x.process.m.id, x.next, rev, at)
+				x.prefix, x.keyspace, x.process.m.id, x.nextRev, rev, at)
 		}
 	}
-	want := x.expected(x.next, rev)
+	want := x.expected(x.nextRev, rev)
 	x.compare(got, want)
 	x.w.stats[watchedCount] += len(got)
-	x.next = max(x.next, rev+1)
+	x.nextRev = max(x.nextRev, rev+1)
 }
 
 // checkCompacted checks the events that arrived before a compaction canceled the watcher, and resumes at the
 // compaction revision.
-func (x *watcher) compacted(got []*mvccpb.Event, compact int64) {
-	want := x.expected(x.next, x.in.rev)
+func (x *watcher) checkCompacted(got []*mvccpb.Event, compact int64) {
+	want := x.expected(x.nextRev, x.keyspace.rev)
 	if len(got) > len(want) {
-		x.w.failf("watcher of %q%s: %d events from revision %d on, there are %d", x.prefix, x.in, len(got), x.next, len(want))
+		x.w.failf("watcher of %q%s: %d events from revision %d on, there are %d", x.prefix, x.keyspace, len(got), x.nextRev, len(want))
 	}
 	x.compare(got, want[:len(got)])
-	if compact <= x.next {
-		x.w.failf("watcher of %q%s at revision %d ends for the compaction of %d", x.prefix, x.in, x.next, compact)
+	if compact <= x.nextRev {
+		x.w.failf("watcher of %q%s at revision %d ends for the compaction of %d", x.prefix, x.keyspace, x.nextRev, compact)
 	}
-	x.next = compact
+	x.nextRev = compact
 }
 
 func (x *watcher) expected(from, to int64) (want []*mvccpb.Event) {
-	for _, ev := range x.in.list {
+	for _, ev := range x.keyspace.allEvents {
 		if rev := ev.Kv.ModRevision; rev >= from && rev <= to && strings.HasPrefix(string(ev.Kv.Key), x.prefix) {
 			want = append(want, ev)
 		}
@@ -203,14 +203,14 @@ func (x *watcher) compare(got, want []*mvccpb.Event) {
 	for i := range max(len(got), len(want)) {
 		g, v := "nothing", "nothing"
 		if i < len(got) {
-			g = describe(got[i])
+			g = formatEvent(got[i])
 			x.comparePrev(got[i])
 		}
 		if i < len(want) {
-			v = describe(want[i])
+			v = formatEvent(want[i])
 		}
 		if g != v {
-			x.w.failf("watcher of %q%s on member %d from revision %d on: event %d of %d is\n%s\nnot\n%s", x.prefix, x.in, x.process.m.id, x.next, i, len(want), g, v)
+			x.w.failf("watcher of %q%s on member %d from revision %d on: event %d of %d is\n%s\nnot\n%s", x.prefix, x.keyspace, x.process.m.id, x.nextRev, i, len(want), g, v)
 		}
 	}
 }
@@ -218,28 +218,28 @@ func (x *watcher) compare(got, want []*mvccpb.Event) {
 // comparePrev checks that an event has the correct previous value. The value may be missing only if it may
 // have been compacted.
 func (x *watcher) comparePrev(ev *mvccpb.Event) {
-	before := x.in.at(string(ev.Kv.Key), ev.Kv.ModRevision-1)
+	before := x.keyspace.valueAt(string(ev.Kv.Key), ev.Kv.ModRevision-1)
 	if ev.PrevKv == nil {
-		if x.prev && before != "" && x.process.seen(x.in).KV().CompactRev() < ev.Kv.ModRevision-1 {
+		if x.prevKV && before != "" && x.process.clientView(x.keyspace).KV().CompactRev() < ev.Kv.ModRevision-1 {
 			x.w.failf("watcher of %q%s on member %d: the event of %s at revision %d lacks the previous value %q",
-				x.prefix, x.in, x.process.m.id, ev.Kv.Key, ev.Kv.ModRevision, before)
+				x.prefix, x.keyspace, x.process.m.id, ev.Kv.Key, ev.Kv.ModRevision, before)
 		}
 		return
 	}
-	if !x.prev || !bytes.Equal(ev.PrevKv.Value, []byte(before)) {
+	if !x.prevKV || !bytes.Equal(ev.PrevKv.Value, []byte(before)) {
 		x.w.failf("watcher of %q%s on member %d: the event of %s at revision %d has the previous value %q, which was %q",
-			x.prefix, x.in, x.process.m.id, ev.Kv.Key, ev.Kv.ModRevision, ev.PrevKv.Value, before)
+			x.prefix, x.keyspace, x.process.m.id, ev.Kv.Key, ev.Kv.ModRevision, ev.PrevKv.Value, before)
 	}
 }
 
 // lossySource implements bugDropLagging: its history sometimes omits the first revision that an unsynced
 // watcher needs.
-type forgetful struct {
+type lossySource struct {
 	watch.Source
 	w *world
 }
 
-func (f forgetful) History(from, to int64, maxBytes, largeBytes int, wanted mvcc.HistoryFilter, fn func(rev int64, evs []*mvccpb.Event) error) (int64, error) {
+func (f lossySource) History(from, to int64, maxBytes, largeBytes int, wanted mvcc.HistoryFilter, fn func(rev int64, evs []*mvccpb.Event) error) (int64, error) {
 	dropped := f.w.chance(0.1)
 	return f.Source.History(from, to, maxBytes, largeBytes, wanted, func(rev int64, evs []*mvccpb.Event) error {
 		if dropped && rev == from {
@@ -250,9 +250,9 @@ func (f forgetful) History(from, to int64, maxBytes, largeBytes int, wanted mvcc
 }
 
 // source returns the source from which the hub reads history.
-func (g *groupHost) source(m *state.Machine) watch.Source {
-	if g.r.w.planted == plantDropLagging {
-		return forgetful{m.KV(), g.r.w}
+func (g *groupDriver) source(m *state.Machine) watch.Source {
+	if g.r.w.bug == bugDropLagging {
+		return lossySource{m.KV(), g.r.w}
 	}
 	return m.KV()
 }

@@ -130,7 +130,7 @@ func runWorker(queue <-chan uint64, results chan<- result) error {
 // the same result as a run in this process.
 func TestWorker(t *testing.T) {
 	if !*flagWorker {
-		want := simulate(t, 7, plantNone, nil, nil)
+		want := simulate(t, 7, bugNone, nil, nil)
 		for r := range runAll(t, []uint64{7}) {
 			if r.Stats != want.stats || r.Failure != want.failure {
 				t.Errorf("the worker's run gives %+v, this process' %+v", r, want.stats)
@@ -144,7 +144,7 @@ func TestWorker(t *testing.T) {
 		if _, err := fmt.Sscan(lines.Text(), &seed); err != nil {
 			t.Fatal(err)
 		}
-		out := simulate(t, seed, planted(*flagPlant), nil, nil)
+		out := simulate(t, seed, injectedBug(*flagPlant), nil, nil)
 		if err := results.Encode(result{Seed: out.seed, Failure: out.failure, Stats: out.stats}); err != nil {
 			t.Fatal(err)
 		}

@@ -20,12 +20,12 @@ const (
 
 // world is the complete state of one simulation run. Only the goroutine that calls run may use it.
 type world struct {
-	seed    uint64
-	rng     *rand.Rand
-	p       profile
-	planted planted
+	seed uint64
+	rng  *rand.Rand
+	p    profile
+	bug  injectedBug
 	// omitted has the parts that are omitted from the run; see shrink.
-	leave map[part]bool
+	omitted map[part]bool
 	// faults describes the faults injected so far.
 	faults []string
 
@@ -38,38 +38,38 @@ type world struct {
 	// moving is set once a keyspace move was requested. From then on, members may have background goroutines.
 	moving bool
 	// idleTasks has finished tasks for reuse.
-	idle []*task
-	seq  uint64
+	idleTasks []*task
+	seq       uint64
 	// logicalTime orders the calls and returns of operations, so that no two have the same timestamp.
-	order int64
+	logicalTime int64
 
 	trace hash.Hash64
 	// verbose receives every line of the trace. It may be nil.
 	verbose io.Writer
 
-	net     network
-	members []*member // by ID, ascending
-	truth   truth
-	clients clients
-	watches []*watcher
+	net      network
+	members  []*member // by ID, ascending
+	oracle   oracle
+	clients  clients
+	watchers []*watcher
 	// archiver is nil in runs without one.
 	archiver *archiver
 	// adminRand is the random number generator of all administrators. It is separate for the same reason as a
 	// client's.
-	admins *rand.Rand
+	adminRand *rand.Rand
 	// undeletes counts the attempts to undelete a keyspace.
-	revivals int
-	nemesis  nemesis
+	undeletes int
+	nemesis   nemesis
 	// healing is set once faults and load have stopped, and the cluster has to recover.
-	calm  bool
-	stats stats
-	parts []part
+	healing bool
+	stats   stats
+	parts   []part
 	// failed is the first check that failed.
 	failed failure
 }
 
 // stats counts notable events, to show that runs exercise what they are meant to.
-type stats [counts]int
+type stats [numCounts]int
 
 const (
 	ackedCount = iota
@@ -86,7 +86,7 @@ const (
 	flipsCount
 	detectedCount
 	undecidedCount
-	imagesCount
+	checkpointsCount
 	keyspacesCount
 	importsCount
 	groupsCount
@@ -94,16 +94,16 @@ const (
 	movedCount
 	restoredCount
 	reusedCount
-	revivedCount
+	undeletedCount
 	emptiedCount
 	trialsCount
-	momentsCount
+	recoveryPointsCount
 	betweenCount
 	gapsCount
-	counts
+	numCounts
 )
 
-var countNames = [counts]string{
+var countNames = [numCounts]string{
 	"writes acknowledged", "unknown", "reads", "events watched", "crashes", "elections", "snapshots",
 	"member changes", "members lost", "compactions", "leases expired", "bits flipped", "of them detected", "histories undecided", "starts from an index checkpoint",
 	"keyspaces", "of them imported", "groups added", "keyspaces in them", "keyspaces moved", "keyspaces restored", "names reused", "keyspaces undeleted",
@@ -155,15 +155,15 @@ func (w *world) between(low, high int64) int64 {
 }
 
 // jitter returns an exponentially distributed time with the given mean, capped at 20 times the mean.
-func (w *world) about(mean int64) int64 { return about(w.rng, mean) }
+func (w *world) jitter(mean int64) int64 { return jitter(w.rng, mean) }
 
-func about(rng *rand.Rand, mean int64) int64 {
+func jitter(rng *rand.Rand, mean int64) int64 {
 	return min(int64(rng.ExpFloat64()*float64(mean)), 20*mean)
 }
 
-func (w *world) stamp() int64 {
-	w.order++
-	return w.order
+func (w *world) nextTimestamp() int64 {
+	w.logicalTime++
+	return w.logicalTime
 }
 
 // event is a callback that is scheduled at a simulated time.
@@ -207,9 +207,9 @@ func (w *world) runUntil(deadline int64, done func() bool) bool {
 		}
 		e := heap.Pop(&w.queue).(event)
 		w.now = e.at
-		w.passTime()
+		w.syncClockIfNeeded()
 		e.do()
-		w.answerRequests()
+		w.advanceRequests()
 	}
 }
 
@@ -225,10 +225,10 @@ type outcome struct {
 	faults []string
 }
 
-func newWorld(seed uint64, fault planted, leave map[part]bool, verbose io.Writer) *world {
+func newWorld(seed uint64, fault injectedBug, omitted map[part]bool, verbose io.Writer) *world {
 	return &world{
-		seed: seed, rng: rand.New(rand.NewPCG(seed, 0x73696d)), planted: fault,
-		trace: fnv.New64a(), verbose: verbose, leave: leave,
+		seed: seed, rng: rand.New(rand.NewPCG(seed, 0x73696d)), bug: fault,
+		trace: fnv.New64a(), verbose: verbose, omitted: omitted,
 	}
 }
 
@@ -237,10 +237,10 @@ func newWorld(seed uint64, fault planted, leave map[part]bool, verbose io.Writer
 func (w *world) run() {
 	w.began = time.Now()
 	w.p = newProfile(w)
-	w.begin()
+	w.startCluster()
 	w.runUntil(w.p.duration, nil)
-	if w.p.newLeader {
-		w.newLeader()
+	if w.p.electNewMember {
+		w.electNewMember()
 	}
 	w.heal()
 	w.runTrial()
@@ -274,7 +274,7 @@ func (w *world) outcome() outcome {
 }
 
 // shutDown stops the remaining tasks and requests.
-func (w *world) endAll() {
+func (w *world) shutDown() {
 	for _, q := range w.running {
 		q.cancel()
 	}
@@ -282,12 +282,12 @@ func (w *world) endAll() {
 	for _, m := range w.members {
 		if r := m.process; r != nil {
 			m.process = nil
-			r.fs.dead, r.fs.task = errKilled, nil
-			r.endTasks()
+			r.fs.deadErr, r.fs.task = errKilled, nil
+			r.stopTasks()
 			r.stopMoves()
 		}
 	}
-	for _, t := range w.idle {
+	for _, t := range w.idleTasks {
 		t.stop()
 	}
 }

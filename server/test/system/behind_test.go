@@ -14,7 +14,7 @@ import (
 )
 
 // farBehindWriters is high, so that revisions accumulate quickly.
-const behindWriters = 64
+const farBehindWriters = 64
 
 // A member that was down for far more revisions than its peers' Raft logs retain catches up from a snapshot
 // while writes continue, even if it is killed during the transfer.
@@ -28,25 +28,25 @@ func TestFaultsFarBehind(t *testing.T) {
 		late := member.Others(members, member.Leader(t, members))[0]
 		rest := member.Others(members, late)
 		h := startHistory(t, 4, members...)
-		h.progress(20)
+		h.awaitProgress(20)
 		late.Kill()
-		l := member.StartLoad(member.Connect(t, rest...), behindWriters)
-		defer l.End()
+		l := member.StartLoad(member.Connect(t, rest...), farBehindWriters)
+		defer l.Stop()
 		behind, filled := fallBehind(t, h, late, rest)
 		writes, received, back := l.Writes.Load(), strings.Count(late.Output.String(), "snapshot received"), time.Now()
 		late.Start()
 		c := member.Connect(t, late)
-		member.Eventually(t, 10*time.Minute, func() error { return answers(c) })
+		member.Eventually(t, 10*time.Minute, func() error { return linearizableRead(c) })
 		took := time.Since(back)
 		writes = l.Writes.Load() - writes
-		h.next()
-		h.progress(50)
+		h.nextRound()
+		h.awaitProgress(50)
 		// At most one more snapshot is needed: during the transfer, the peers retain the entries that follow
 		// the snapshot.
 		if received = strings.Count(late.Output.String(), "snapshot received") - received; received > 1 {
 			t.Errorf("it needed %d snapshots", received)
 		}
-		l.End()
+		l.Stop()
 		if n := l.Failed.Load(); n > 0 {
 			t.Errorf("%d writes failed", n)
 		}
@@ -75,7 +75,7 @@ func fallBehind(t *testing.T, h *history, late *member.Member, rest []*member.Me
 			if logged("sending snapshot", rest...) {
 				return nil
 			}
-			return answers(c) // The peers had not truncated their logs yet.
+			return linearizableRead(c) // The peers had not truncated their logs yet.
 		})
 		late.Kill()
 	}
@@ -84,7 +84,7 @@ func fallBehind(t *testing.T, h *history, late *member.Member, rest []*member.Me
 
 func revision(t *testing.T, m *member.Member) int64 {
 	t.Helper()
-	s, err := member.Connect(t, m).Status(member.Within(t, member.Patience), m.ClientAddr)
+	s, err := member.Connect(t, m).Status(member.Timeout(t, member.RequestTimeout), m.ClientAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,19 +96,19 @@ func revision(t *testing.T, m *member.Member) int64 {
 // log only once the log is larger than that snapshot.
 func waitRevisions(t *testing.T, h *history, m *member.Member, from, ahead int64) (behind int64) {
 	t.Helper()
-	told, compacted := time.Now(), false
+	lastLog, compacted := time.Now(), false
 	for behind < ahead {
-		h.progress(200)
-		h.next()
+		h.awaitProgress(200)
+		h.nextRound()
 		behind = revision(t, m) - from
 		if !compacted && behind >= ahead/2 {
 			compacted = true
-			if _, err := member.Connect(t, m).Compact(member.Within(t, member.Patience), from+behind); err != nil {
+			if _, err := member.Connect(t, m).Compact(member.Timeout(t, member.RequestTimeout), from+behind); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if time.Since(told) > 30*time.Second {
-			told = time.Now()
+		if time.Since(lastLog) > 30*time.Second {
+			lastLog = time.Now()
 			t.Logf("%d revisions of %d", behind, ahead)
 		}
 	}
@@ -116,7 +116,7 @@ func waitRevisions(t *testing.T, h *history, m *member.Member, from, ahead int64
 }
 
 // linearizableRead returns nil if c can perform a linearizable read.
-func answers(c *clientv3.Client) error {
+func linearizableRead(c *clientv3.Client) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	_, err := c.Get(ctx, "x")

@@ -20,7 +20,7 @@ func TestOneMember(t *testing.T) {
 			t.Errorf("the first answer took %s", took)
 		}
 		c := member.Connect(t, m)
-		ctx := member.Within(t, 30*time.Second)
+		ctx := member.Timeout(t, 30*time.Second)
 		for i := range 100 {
 			if _, err := c.Put(ctx, fmt.Sprintf("k%03d", i), fmt.Sprint(i)); err != nil {
 				t.Fatal(err)
@@ -47,7 +47,7 @@ func TestThreeMembersAgree(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3)
-		ctx := member.Within(t, 60*time.Second)
+		ctx := member.Timeout(t, 60*time.Second)
 		for i, m := range members {
 			if _, err := member.Connect(t, m).Put(ctx, fmt.Sprintf("from-%d", i), "v"); err != nil {
 				t.Fatal(err)
@@ -91,7 +91,7 @@ func TestRollingRestart(t *testing.T) {
 			})
 			m.Start()
 			m.WaitServing()
-			l.End()
+			l.Stop()
 			if n := l.Failed.Load(); n > 0 {
 				t.Errorf("%d writes failed while %s was stopped", n, m.Name)
 			}
@@ -105,7 +105,7 @@ func TestLaggingMemberGetsSnapshot(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3, "--snapshot-count=20", "--snapshot-catchup-entries=10")
-		ctx := member.Within(t, 120*time.Second)
+		ctx := member.Timeout(t, 120*time.Second)
 		// Kill a follower, because requests in flight to a killed leader have an unknown outcome.
 		lag, rest := members[2], members[:2]
 		if member.Leader(t, members) == lag {
@@ -121,7 +121,7 @@ func TestLaggingMemberGetsSnapshot(t *testing.T) {
 		l := member.StartLoad(c, 2)
 		lag.Start()
 		lag.WaitServing()
-		l.End()
+		l.Stop()
 		r, err := member.Connect(t, lag).Get(ctx, "k49", clientv3.WithSerializable())
 		if err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != "599" {
 			t.Fatalf("the member that lagged reads %v, %v", r, err)

@@ -27,7 +27,7 @@ import (
 
 // corruptValue changes a key's value directly in the engine of a stopped member, so that no checksum detects
 // it.
-func changeStored(t *testing.T, m *member.Member, key string) {
+func corruptValue(t *testing.T, m *member.Member, key string) {
 	t.Helper()
 	var opener engine.Opener = memory.Opener{}
 	if m.Engine == config.EngineRocksDB {
@@ -63,7 +63,7 @@ func changeStored(t *testing.T, m *member.Member, key string) {
 
 // A member whose data was changed while it was down is detected by the initial, periodic or compaction hash
 // check. The CORRUPT alarm names the member, and writes are rejected.
-func TestCorruptMemberIsNamed(t *testing.T) {
+func TestCorruptAlarmNamesMember(t *testing.T) {
 	t.Parallel()
 	flush := []string{"--snapshot-count=5", "--snapshot-catchup-entries=5"}
 	checks := map[string][]string{
@@ -77,7 +77,7 @@ func TestCorruptMemberIsNamed(t *testing.T) {
 				members := member.StartCluster(t, engine, 3, append(flush, flags...)...)
 				odd := members[2]
 				c := member.Connect(t, members[:2]...)
-				ctx := member.Within(t, time.Minute)
+				ctx := member.Timeout(t, time.Minute)
 				for i := range 60 {
 					key := fmt.Sprintf("key/%d", i%20)
 					if i == 0 {
@@ -90,9 +90,9 @@ func TestCorruptMemberIsNamed(t *testing.T) {
 				odd.WaitServing()
 				id := member.ID(t, odd)
 				odd.Terminate()
-				changeStored(t, odd, "victim")
+				corruptValue(t, odd, "victim")
 				if name == "periodic" {
-					refuseAtStart(t, odd)
+					checkInitialCorruptCheckFails(t, odd)
 				}
 				odd.Start()
 				odd.WaitServing()
@@ -101,14 +101,14 @@ func TestCorruptMemberIsNamed(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				checkNamed(t, c, id)
+				checkCorruptAlarm(t, c, id)
 			})
 		})
 	}
 }
 
 // checkInitialCorruptCheckFails checks that the member exits before it serves requests.
-func refuseAtStart(t *testing.T, m *member.Member) {
+func checkInitialCorruptCheckFails(t *testing.T, m *member.Member) {
 	t.Helper()
 	m.StartArgs(append(m.Args(), "--feature-gates=InitialCorruptCheck=true"))
 	if code := m.ExitCode(30 * time.Second); code != exit.Corrupt {
@@ -121,10 +121,10 @@ func refuseAtStart(t *testing.T, m *member.Member) {
 }
 
 // checkCorruptAlarm checks that the only alarm is CORRUPT for the given member, and that writes are rejected.
-func checkNamed(t *testing.T, c *clientv3.Client, id uint64) {
+func checkCorruptAlarm(t *testing.T, c *clientv3.Client, id uint64) {
 	t.Helper()
 	member.Eventually(t, 20*time.Second, func() error {
-		alarms, err := c.AlarmList(member.Within(t, 5*time.Second))
+		alarms, err := c.AlarmList(member.Timeout(t, 5*time.Second))
 		if err != nil {
 			return err
 		}
@@ -136,10 +136,10 @@ func checkNamed(t *testing.T, c *clientv3.Client, id uint64) {
 		}
 		return nil
 	})
-	if _, err := c.Put(member.Within(t, 10*time.Second), "x", "y"); !errors.Is(err, rpctypes.ErrCorrupt) {
+	if _, err := c.Put(member.Timeout(t, 10*time.Second), "x", "y"); !errors.Is(err, rpctypes.ErrCorrupt) {
 		t.Errorf("a put gives %v, want %v", err, rpctypes.ErrCorrupt)
 	}
-	if _, err := c.Get(member.Within(t, 10*time.Second), "victim"); err != nil {
+	if _, err := c.Get(member.Timeout(t, 10*time.Second), "victim"); err != nil {
 		t.Errorf("a read gives %v", err)
 	}
 }

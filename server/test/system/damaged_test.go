@@ -17,7 +17,7 @@ import (
 
 // corruptionTargets has, for each kind of data file, its glob patterns for both engines and the offset of the
 // byte to corrupt.
-var damages = map[string]struct {
+var corruptionTargets = map[string]struct {
 	patterns []string
 	offset   int64
 }{
@@ -27,9 +27,9 @@ var damages = map[string]struct {
 
 // A member with a corrupt file exits with a dedicated exit code, and names the file and the offset. The other
 // members keep serving, and a replacement member receives all data.
-func TestFaultsDamagedFile(t *testing.T) {
+func TestFaultsCorruptFile(t *testing.T) {
 	t.Parallel()
-	for what, damage := range damages {
+	for what, damage := range corruptionTargets {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
 			member.EachEngine(t, func(t *testing.T, engine string) {
@@ -41,19 +41,19 @@ func TestFaultsDamagedFile(t *testing.T) {
 				file := waitFile(t, h, victim, damage.patterns)
 				id := member.ID(t, victim)
 				victim.Terminate()
-				changeByte(t, file, damage.offset)
+				flipBit(t, file, damage.offset)
 				victim.Start()
-				readAll(t, victim)
-				if code := victim.ExitCode(member.Patience); code != exit.Corrupt {
+				readUntilExit(t, victim)
+				if code := victim.ExitCode(member.RequestTimeout); code != exit.Corrupt {
 					t.Errorf("exit code %d, want %d", code, exit.Corrupt)
 				}
 				_, last, _ := strings.Cut(victim.Output.String(), "metastore: ")
 				if !strings.Contains(last, file) || !strings.Contains(last, "offset") || !strings.Contains(last, "replace it") {
 					t.Errorf("it does not tell the place in %s, and what to do:\n%s", file, last)
 				}
-				h.progress(50)
-				h.next()
-				fresh := replace(t, victim, id, rest)
+				h.awaitProgress(50)
+				h.nextRound()
+				fresh := replaceMember(t, victim, id, rest)
 				h.verify(append(rest, fresh)...)
 				member.CheckHashes(t, append(rest, fresh))
 			})
@@ -65,7 +65,7 @@ func TestFaultsDamagedFile(t *testing.T) {
 func waitFile(t *testing.T, h *history, m *member.Member, patterns []string) (file string) {
 	t.Helper()
 	for deadline := time.Now().Add(time.Minute); file == ""; {
-		h.progress(50)
+		h.awaitProgress(50)
 		for _, p := range patterns {
 			if found, err := filepath.Glob(filepath.Join(m.Dir, p)); err == nil && len(found) > 0 {
 				file = found[0]
@@ -78,7 +78,7 @@ func waitFile(t *testing.T, h *history, m *member.Member, patterns []string) (fi
 	return file
 }
 
-func changeByte(t *testing.T, file string, offset int64) {
+func flipBit(t *testing.T, file string, offset int64) {
 	t.Helper()
 	f, err := os.OpenFile(file, os.O_RDWR, 0)
 	if err != nil {
@@ -96,14 +96,14 @@ func changeByte(t *testing.T, file string, offset int64) {
 }
 
 // readUntilExit reads all keys of a member until it exits, because corruption may be detected only on a read.
-func readAll(t *testing.T, m *member.Member) {
+func readUntilExit(t *testing.T, m *member.Member) {
 	t.Helper()
 	c := member.Connect(t, m)
-	member.Eventually(t, member.Patience, func() error {
+	member.Eventually(t, member.RequestTimeout, func() error {
 		if !m.Running() {
 			return nil
 		}
-		_, err := c.Get(member.Within(t, time.Second), "", clientv3.WithFromKey(), clientv3.WithSerializable())
+		_, err := c.Get(member.Timeout(t, time.Second), "", clientv3.WithFromKey(), clientv3.WithSerializable())
 		if err == nil {
 			err = errors.New("everything was read")
 		}
@@ -112,17 +112,17 @@ func readAll(t *testing.T, m *member.Member) {
 }
 
 // replaceMember removes a lost member and adds a new one.
-func replace(t *testing.T, lost *member.Member, id uint64, rest []*member.Member) *member.Member {
+func replaceMember(t *testing.T, lost *member.Member, id uint64, rest []*member.Member) *member.Member {
 	t.Helper()
 	c := member.Connect(t, rest...)
-	member.Eventually(t, member.Patience, func() error {
-		_, err := c.MemberRemove(member.Within(t, 10*time.Second), id)
+	member.Eventually(t, member.RequestTimeout, func() error {
+		_, err := c.MemberRemove(member.Timeout(t, 10*time.Second), id)
 		if err != nil && !errors.Is(err, rpctypes.ErrUnhealthy) {
 			t.Fatal(err)
 		}
 		return err
 	})
-	m := member.Joiner(t, lost.Name+"-again", lost.Engine, rest)
+	m := member.NewJoiner(t, lost.Name+"-again", lost.Engine, rest)
 	m.Flags = lost.Flags
 	id = member.AddLearner(t, c, m)
 	m.Start()

@@ -20,7 +20,7 @@ func TestDowngrade(t *testing.T) {
 	t.Parallel()
 	members := member.StartCluster(t, member.Engines()[0], 3)
 	c := member.Connect(t, members...)
-	ctx := member.Within(t, time.Minute)
+	ctx := member.Timeout(t, time.Minute)
 	allMembers := func(enabled, cluster string) {
 		t.Helper()
 		for _, m := range members {

@@ -30,18 +30,18 @@ func TestFaultsKill(t *testing.T) {
 		h := startHistory(t, 8, members...)
 		began, kills := time.Now(), 0
 		for cycle := range *faultCycles {
-			h.progress(30)
+			h.awaitProgress(30)
 			kills += killSome(members, cycle)
 			member.StartAll(members)
-			h.next()
+			h.nextRound()
 			if cycle%50 == 49 {
 				t.Logf("%d cycles, %d kills, %d calls answered, %d of unknown outcome, %s", cycle+1, kills, h.acked.Load(), h.unknown.Load(), time.Since(began).Round(time.Second))
 			}
-			if h.broken() {
+			if h.hasFailed() {
 				break
 			}
 		}
-		h.progress(30)
+		h.awaitProgress(30)
 		h.verify(members...)
 		member.CheckHashes(t, members)
 		t.Logf("%s: %d cycles, %d kills, %d calls answered, %d of unknown outcome, none lost, in %s",
@@ -71,7 +71,7 @@ func killSome(members []*member.Member, cycle int) int {
 }
 
 // hasFailed reports whether a linearizability check has already failed.
-func (h *history) broken() bool {
+func (h *history) hasFailed() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.failed != nil
@@ -84,7 +84,7 @@ func TestFaultsFiveMembers(t *testing.T) {
 	members := member.NewCluster(t, engine, 5, faultFlags...)
 	member.StartAll(members)
 	h := startHistory(t, 8, members...)
-	h.patience.Store(int64(2 * time.Second))
+	h.timeoutNanos.Store(int64(2 * time.Second))
 	for cycle := range max(1, *faultCycles/8) {
 		pair := rand.Perm(len(members))[:2]
 		killed, stopped := members[pair[0]], members[pair[1]]
@@ -97,12 +97,12 @@ func TestFaultsFiveMembers(t *testing.T) {
 		killed.Signal(syscall.SIGKILL)
 		killed.Kill()
 		stopped.Signal(syscall.SIGSTOP)
-		h.progress(50)
+		h.awaitProgress(50)
 		stopped.Signal(syscall.SIGCONT)
 		member.StartAll(members)
-		h.next()
+		h.nextRound()
 	}
-	h.progress(50)
+	h.awaitProgress(50)
 	h.verify(members...)
 	member.CheckHashes(t, members)
 }
@@ -114,16 +114,16 @@ func TestFaultsPausedLeader(t *testing.T) {
 		members := member.NewCluster(t, engine, 3, faultFlags...)
 		member.StartAll(members)
 		h := startHistory(t, 6, members...)
-		h.patience.Store(int64(2 * time.Second))
+		h.timeoutNanos.Store(int64(2 * time.Second))
 		for range max(1, *faultCycles/16) {
 			old := member.Leader(t, members)
 			old.Signal(syscall.SIGSTOP)
 			member.Leader(t, member.Others(members, old))
-			h.progress(30)
+			h.awaitProgress(30)
 			// The first requests reach the old leader before it learns of the new one.
-			h.next()
+			h.nextRound()
 			old.Signal(syscall.SIGCONT)
-			h.progress(30)
+			h.awaitProgress(30)
 			member.StartAll(members)
 		}
 		h.verify(members...)

@@ -20,7 +20,7 @@ func TestForceNewCluster(t *testing.T) {
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3, "--bcrypt-cost=4")
 		c := member.Connect(t, members...)
-		ctx := member.Within(t, time.Minute)
+		ctx := member.Timeout(t, time.Minute)
 		lease, err := c.Grant(ctx, 3600)
 		if err != nil {
 			t.Fatal(err)
@@ -62,19 +62,19 @@ func TestForceNewCluster(t *testing.T) {
 		// Start twice, because the flag may be left in place by mistake.
 		for range 2 {
 			self.StartArgs(append(self.Args(), "--force-new-cluster"))
-			waitUp(self)
+			waitRootLogin(self)
 			forced()
 			self.Kill()
 		}
 		self.Start()
-		waitUp(self)
+		waitRootLogin(self)
 		forced()
 		if engine == member.Engines()[0] {
 			// --force-new-cluster-once removes the other members only the first time that it is given a
 			// value.
 			self.Kill()
 			self.StartArgs(append(self.Args(), "--force-new-cluster-once=one"))
-			waitUp(self)
+			waitRootLogin(self)
 			forced()
 			regrow(t, self, members[1])
 			expectMembersAfterForce(t, self, "one", 3)
@@ -87,8 +87,8 @@ func expectMembersAfterForce(t *testing.T, self *member.Member, word string, wan
 	t.Helper()
 	self.Kill()
 	self.StartArgs(append(self.Args(), "--force-new-cluster-once="+word))
-	waitUp(self)
-	list, err := member.ConnectAs(t, "root", "top", self).MemberList(member.Within(t, time.Minute))
+	waitRootLogin(self)
+	list, err := member.ConnectAs(t, "root", "top", self).MemberList(member.Timeout(t, time.Minute))
 	if err != nil || len(list.Members) != want {
 		t.Fatalf("started with the word %s: %v, %v", word, list, err)
 	}
@@ -101,15 +101,15 @@ func regrow(t *testing.T, self, old *member.Member) {
 	root := member.ConnectAs(t, "root", "top", self)
 	grown := []*member.Member{self}
 	for _, name := range []string{"n1", "n2"} {
-		m := member.Joiner(t, name, self.Engine, grown)
+		m := member.NewJoiner(t, name, self.Engine, grown)
 		id := member.AddLearner(t, root, m)
 		m.Start()
 		member.Promote(t, root, id)
-		waitUp(m) // The member may not have learned of its promotion yet.
+		waitRootLogin(m) // The member may not have learned of its promotion yet.
 		grown = append(grown, m)
 	}
 	for _, m := range grown {
-		r, err := member.ConnectAs(t, "root", "top", m).Get(member.Within(t, time.Minute), "k", clientv3.WithPrefix(), clientv3.WithCountOnly())
+		r, err := member.ConnectAs(t, "root", "top", m).Get(member.Timeout(t, time.Minute), "k", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		if err != nil || r.Count != 50 {
 			t.Errorf("%s has %v, %v", m.Name, r, err)
 		}
@@ -121,9 +121,9 @@ func regrow(t *testing.T, self, old *member.Member) {
 }
 
 // waitRootLogin waits until root can authenticate on a member.
-func waitUp(m *member.Member) {
+func waitRootLogin(m *member.Member) {
 	m.T.Helper()
-	member.Eventually(m.T, member.StartPatience, func() error {
+	member.Eventually(m.T, member.StartTimeout, func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		c, err := clientv3.New(clientv3.Config{Endpoints: []string{m.ClientAddr}, DialTimeout: time.Second, Username: "root", Password: "top", Context: ctx, Logger: zap.NewNop()})

@@ -11,7 +11,7 @@ import (
 
 // Killing the leader of one group does not affect the clients of other groups, and no group loses an
 // acknowledged write. After its restart, the member leads a group again.
-func TestKillTheLeaderOfAGroup(t *testing.T) {
+func TestGroupLeaderKilled(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		members := startWithGroups(t, engine)
@@ -23,35 +23,35 @@ func TestKillTheLeaderOfAGroup(t *testing.T) {
 
 // A paused leader keeps its connections open for several seconds. Meanwhile, no other group may transfer its
 // leadership to that member.
-func TestPauseTheLeaderOfAGroup(t *testing.T) {
+func TestGroupLeaderPaused(t *testing.T) {
 	t.Parallel()
 	loseLeaderOf(t, startWithGroups(t, member.Engines()[0]), 1, syscall.SIGSTOP, 600)
 }
 
 // schedulingSlack is the extra put latency that is tolerated on a busy machine. An outage of one election
 // timeout would add a second.
-const scheduling = 250 * time.Millisecond
+const schedulingSlack = 250 * time.Millisecond
 
 // loseLeaderOf sends a signal to the leader of a group, and compares the latency of n puts per client before
 // and after. It then restarts the member.
 func loseLeaderOf(t *testing.T, members []*member.Member, group uint32, signal syscall.Signal, n int) {
 	t.Helper()
-	leader, prefix := awaitSpread(t, members)[group], fmt.Sprintf("lost-%d/", group)
+	leader, prefix := awaitBalancedLeaders(t, members)[group], fmt.Sprintf("lost-%d/", group)
 	rest := member.Others(members, leader)
-	clients := map[uint32]*steady{}
+	clients := map[uint32]*openLoopWriter{}
 	for i, g := range groupIDs {
-		clients[g] = startSteady(t, rest[i%len(rest)], keyspaceIn(g), prefix)
+		clients[g] = startOpenLoopWriter(t, rest[i%len(rest)], keyspaceIn(g), prefix)
 	}
 	began, before := time.Now(), map[uint32]time.Duration{}
 	for g, c := range clients {
-		before[g] = c.after(t, began, n)
+		before[g] = c.p95After(t, began, n)
 	}
 	leader.Signal(signal)
 	lost := time.Now()
 	for g, c := range clients {
-		after := c.after(t, lost, n)
+		after := c.p95After(t, lost, n)
 		t.Logf("the leader of group %d gets %q: p95 of puts in group %d is %s before and %s after", group, signal, g, before[g], after)
-		if g != group && after > 2*before[g]+scheduling {
+		if g != group && after > 2*before[g]+schedulingSlack {
 			t.Errorf("puts in group %d take longer without the leader of group %d", g, group)
 		}
 	}
@@ -61,7 +61,7 @@ func loseLeaderOf(t *testing.T, members []*member.Member, group uint32, signal s
 	}
 	leader.Start()
 	leader.WaitServing()
-	awaitSpread(t, members)
+	awaitBalancedLeaders(t, members)
 	for g, c := range clients {
 		for _, m := range members {
 			c.verify(t, m, keyspaceIn(g), prefix)

@@ -15,27 +15,27 @@ import (
 
 // In a cluster with three groups, a new member joins all groups, then a group's leader is removed, and then a
 // member that is down. The clients of all groups continue throughout.
-func TestMembersOfThreeGroups(t *testing.T) {
+func TestMembershipChangesWithThreeGroups(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		members := startWithGroups(t, engine)
 		stays := members[0]
 		c := member.Connect(t, stays)
-		clients := map[uint32]*steady{}
+		clients := map[uint32]*openLoopWriter{}
 		for _, g := range groupIDs {
-			clients[g] = startSteady(t, stays, keyspaceIn(g), "member/")
+			clients[g] = startOpenLoopWriter(t, stays, keyspaceIn(g), "member/")
 		}
 		goOn := func() {
 			t.Helper()
 			for _, s := range clients {
-				s.after(t, time.Now(), 10)
+				s.p95After(t, time.Now(), 10)
 			}
 		}
 
-		joins := member.Joiner(t, "joins", engine, members)
+		joins := member.NewJoiner(t, "joins", engine, members)
 		joins.Flags = stays.Flags
 		id := member.AddLearner(t, c, joins)
-		if _, err := c.MemberPromote(member.Within(t, member.Patience), id); !errors.Is(err, rpctypes.ErrMemberLearnerNotReady) && !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
+		if _, err := c.MemberPromote(member.Timeout(t, member.RequestTimeout), id); !errors.Is(err, rpctypes.ErrMemberLearnerNotReady) && !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
 			t.Errorf("promoting a learner that never started: %v", err)
 		}
 		joins.Start()
@@ -44,13 +44,13 @@ func TestMembersOfThreeGroups(t *testing.T) {
 		goOn()
 
 		leads := members[1]
-		for _, m := range awaitSpread(t, append(members, joins)) {
+		for _, m := range awaitBalancedLeaders(t, append(members, joins)) {
 			if m == members[2] {
 				leads = m
 			}
 		}
 		removeMember(t, c, member.ID(t, leads))
-		wantRemoved(t, leads)
+		checkExitsAsRemoved(t, leads)
 		changed := time.Now()
 		goOn()
 
@@ -61,11 +61,11 @@ func TestMembersOfThreeGroups(t *testing.T) {
 				m.Kill()
 				removeMember(t, c, id)
 				m.Start()
-				wantRemoved(t, m)
+				checkExitsAsRemoved(t, m)
 			}
 		}
 		goOn()
-		awaitSpread(t, left)
+		awaitBalancedLeaders(t, left)
 		for g, s := range clients {
 			s.end()
 			for _, p := range s.failed {
@@ -76,7 +76,7 @@ func TestMembersOfThreeGroups(t *testing.T) {
 			for _, m := range left {
 				s.verify(t, m, keyspaceIn(g), "member/")
 			}
-			wantSameKeyspace(t, left, keyspaceIn(g))
+			checkKeyspaceHashes(t, left, keyspaceIn(g))
 		}
 	})
 }
@@ -84,14 +84,14 @@ func TestMembersOfThreeGroups(t *testing.T) {
 // removeMember removes a member, retrying while the cluster reports that it is unhealthy.
 func removeMember(t *testing.T, c *clientv3.Client, id uint64) {
 	t.Helper()
-	member.Eventually(t, member.StartPatience, func() error {
-		_, err := c.MemberRemove(member.Within(t, member.Patience), id)
+	member.Eventually(t, member.StartTimeout, func() error {
+		_, err := c.MemberRemove(member.Timeout(t, member.RequestTimeout), id)
 		if err != nil && !errors.Is(err, rpctypes.ErrUnhealthy) {
 			t.Fatal(err)
 		}
 		return err
 	})
-	list, err := c.MemberList(member.Within(t, member.Patience))
+	list, err := c.MemberList(member.Timeout(t, member.RequestTimeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,21 +103,21 @@ func removeMember(t *testing.T, c *clientv3.Client, id uint64) {
 }
 
 // checkExitsAsRemoved checks that a member exits because it was removed.
-func wantRemoved(t *testing.T, m *member.Member) {
+func checkExitsAsRemoved(t *testing.T, m *member.Member) {
 	t.Helper()
-	if code := m.ExitCode(member.StartPatience); code != exit.Removed {
+	if code := m.ExitCode(member.StartTimeout); code != exit.Removed {
 		t.Fatalf("the removed member %s ended with code %d", m.Name, code)
 	}
 }
 
 // checkKeyspaceHashes checks that a keyspace has the same hash on all members.
-func wantSameKeyspace(t *testing.T, members []*member.Member, keyspace string) {
+func checkKeyspaceHashes(t *testing.T, members []*member.Member, keyspace string) {
 	t.Helper()
-	ctx := member.Within(t, member.Patience)
+	ctx := member.Timeout(t, member.RequestTimeout)
 	want := ""
 	for _, m := range members {
 		url := keyspaceURL(t, m, keyspace)
-		c := connectBy(t, url, m.ClientAddr)
+		c := connectVia(t, url, m.ClientAddr)
 		if _, err := c.Get(ctx, "x"); err != nil { // A linearizable read waits for the member to catch up.
 			t.Fatal(err)
 		}

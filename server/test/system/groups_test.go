@@ -24,27 +24,27 @@ func startWithGroups(t *testing.T, engine string) []*member.Member {
 	t.Helper()
 	members := member.StartCluster(t, engine, 3, "--keyspace-domain="+keyspaceDomain)
 	for range groupIDs[1:] {
-		run(t, members[0], true, "group", "add")
+		runCLI(t, members[0], true, "group", "add")
 	}
-	awaitSpread(t, members)
+	awaitBalancedLeaders(t, members)
 	for _, g := range groupIDs {
-		createIn(t, members[0], g)
+		createKeyspaceIn(t, members[0], g)
 	}
 	return members
 }
 
 // createKeyspaceIn creates a group's keyspace, and retries if the keyspace is placed in another group. A new
 // keyspace goes to the group with the fewest keyspaces, unless that group is electing a leader.
-func createIn(t *testing.T, m *member.Member, group uint32) {
+func createKeyspaceIn(t *testing.T, m *member.Member, group uint32) {
 	t.Helper()
 	c, name := metastorepb.NewKeyspacesClient(member.Connect(t, m).ActiveConnection()), keyspaceIn(group)
-	member.Eventually(t, member.StartPatience, func() error {
-		r, err := c.Create(member.Within(t, member.Patience), &metastorepb.KeyspaceCreateRequest{Name: name})
+	member.Eventually(t, member.StartTimeout, func() error {
+		r, err := c.Create(member.Timeout(t, member.RequestTimeout), &metastorepb.KeyspaceCreateRequest{Name: name})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if r.Keyspace.Group != group {
-			run(t, m, true, "keyspace", "delete", name)
+			runCLI(t, m, true, "keyspace", "delete", name)
 			return fmt.Errorf("%s came into group %d", name, r.Keyspace.Group)
 		}
 		return nil
@@ -52,11 +52,11 @@ func createIn(t *testing.T, m *member.Member, group uint32) {
 }
 
 // groupLeaders returns the leader of each group, as known to a member.
-func leadersOf(t *testing.T, m *member.Member) (map[uint32]uint64, error) {
+func groupLeaders(t *testing.T, m *member.Member) (map[uint32]uint64, error) {
 	t.Helper()
 	c := member.Connect(t, m)
 	defer c.Close()
-	r, err := metastorepb.NewGroupsClient(c.ActiveConnection()).List(member.Within(t, 5*time.Second), &metastorepb.GroupListRequest{})
+	r, err := metastorepb.NewGroupsClient(c.ActiveConnection()).List(member.Timeout(t, 5*time.Second), &metastorepb.GroupListRequest{})
 	if err != nil {
 		return nil, err
 	}
@@ -69,17 +69,17 @@ func leadersOf(t *testing.T, m *member.Member) (map[uint32]uint64, error) {
 
 // awaitBalancedLeaders waits until all members agree on the leaders, and no member leads more than its share
 // of the groups. It returns the leader of each group.
-func awaitSpread(t *testing.T, members []*member.Member) (leaders map[uint32]*member.Member) {
+func awaitBalancedLeaders(t *testing.T, members []*member.Member) (leaders map[uint32]*member.Member) {
 	t.Helper()
 	byID := map[uint64]*member.Member{}
 	for _, m := range members {
 		byID[member.ID(t, m)] = m
 	}
-	member.Eventually(t, member.StartPatience, func() error {
+	member.Eventually(t, member.StartTimeout, func() error {
 		leaders = map[uint32]*member.Member{}
 		count := map[*member.Member]int{}
 		for i, m := range members {
-			known, err := leadersOf(t, m)
+			known, err := groupLeaders(t, m)
 			if err != nil {
 				return err
 			}
@@ -107,11 +107,11 @@ func awaitSpread(t *testing.T, members []*member.Member) (leaders map[uint32]*me
 }
 
 // putInterval is the time between two puts of an openLoopWriter.
-const putEvery = 10 * time.Millisecond
+const putInterval = 10 * time.Millisecond
 
 // openLoopWriter sends puts to a keyspace at a fixed rate, without waiting for responses. An outage therefore
 // delays a number of puts that is proportional to its duration.
-type steady struct {
+type openLoopWriter struct {
 	kv   clientv3.KV
 	stop context.CancelFunc
 	done sync.WaitGroup
@@ -134,13 +134,13 @@ type ackedPut struct {
 }
 
 // startOpenLoopWriter starts a writer that sends puts to a member until end is called.
-func startSteady(t *testing.T, m *member.Member, keyspace, prefix string) *steady {
+func startOpenLoopWriter(t *testing.T, m *member.Member, keyspace, prefix string) *openLoopWriter {
 	t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
-	s := &steady{kv: connectBy(t, keyspaceURL(t, m, keyspace), m.ClientAddr), stop: stop, acked: map[string]ackedPut{}}
+	s := &openLoopWriter{kv: connectVia(t, keyspaceURL(t, m, keyspace), m.ClientAddr), stop: stop, acked: map[string]ackedPut{}}
 	t.Cleanup(s.end)
 	s.done.Go(func() {
-		tick := time.NewTicker(putEvery)
+		tick := time.NewTicker(putInterval)
 		defer tick.Stop()
 		for n := 0; ctx.Err() == nil; n++ {
 			s.done.Go(func() { s.put(fmt.Sprint(prefix, n)) })
@@ -150,8 +150,8 @@ func startSteady(t *testing.T, m *member.Member, keyspace, prefix string) *stead
 	return s
 }
 
-func (s *steady) put(key string) {
-	ctx, cancel := context.WithTimeout(context.Background(), member.Patience)
+func (s *openLoopWriter) put(key string) {
+	ctx, cancel := context.WithTimeout(context.Background(), member.RequestTimeout)
 	defer cancel()
 	began := time.Now()
 	_, err := s.kv.Put(ctx, key, key)
@@ -165,14 +165,14 @@ func (s *steady) put(key string) {
 }
 
 // end stops the writer and waits for all responses.
-func (s *steady) end() { s.stop(); s.done.Wait() }
+func (s *openLoopWriter) end() { s.stop(); s.done.Wait() }
 
 // p95After waits until n puts that were sent after from are acknowledged, and returns their 95th percentile
 // latency.
-func (s *steady) after(t *testing.T, from time.Time, n int) time.Duration {
+func (s *openLoopWriter) p95After(t *testing.T, from time.Time, n int) time.Duration {
 	t.Helper()
 	var took []time.Duration
-	member.Eventually(t, member.StartPatience, func() error {
+	member.Eventually(t, member.StartTimeout, func() error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		took = took[:0]
@@ -191,9 +191,9 @@ func (s *steady) after(t *testing.T, from time.Time, n int) time.Duration {
 }
 
 // verify checks that a member has all acknowledged puts.
-func (s *steady) verify(t *testing.T, m *member.Member, keyspace, prefix string) {
+func (s *openLoopWriter) verify(t *testing.T, m *member.Member, keyspace, prefix string) {
 	t.Helper()
-	r, err := connectBy(t, keyspaceURL(t, m, keyspace), m.ClientAddr).Get(member.Within(t, member.Patience), prefix, clientv3.WithPrefix())
+	r, err := connectVia(t, keyspaceURL(t, m, keyspace), m.ClientAddr).Get(member.Timeout(t, member.RequestTimeout), prefix, clientv3.WithPrefix())
 	if err != nil {
 		t.Fatal(err)
 	}

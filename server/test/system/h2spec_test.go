@@ -17,7 +17,7 @@ import (
 // sends GET requests. Without TLS they are rejected immediately, as in etcd, which serves only gRPC over
 // cleartext HTTP/2. Four more cases then skip themselves, because the response has no body. Over TLS, the
 // requests are served and all cases pass.
-var needServedRequest = []string{
+var casesNeedingActiveRequest = []string{
 	"Sends a WINDOW_UPDATE frame on half-closed (remote) stream",
 	"Sends a PRIORITY frame on half-closed (remote) stream",
 	"Sends HEADERS frames that causes their advertised concurrent stream limit to be exceeded",
@@ -27,7 +27,7 @@ var needServedRequest = []string{
 }
 
 // The client port passes h2spec, the HTTP/2 conformance suite, in strict mode.
-func TestRulesOfHTTP2(t *testing.T) {
+func TestHTTP2Conformance(t *testing.T) {
 	t.Parallel()
 	h2spec := member.Tool(t, "../../../hack/tools", "github.com/summerwind/h2spec/cmd/h2spec")
 	m := member.New(t, "m0", member.Engines()[0])
@@ -40,12 +40,12 @@ func TestRulesOfHTTP2(t *testing.T) {
 		flags   []string
 		mayFail []string
 		skipped string
-	}{{m.ClientAddr, nil, needServedRequest, "4"}, {secure, []string{"--tls", "--insecure"}, nil, "0"}} {
+	}{{m.ClientAddr, nil, casesNeedingActiveRequest, "4"}, {secure, []string{"--tls", "--insecure"}, nil, "0"}} {
 		_, port, err := net.SplitHostPort(c.address)
 		if err != nil {
 			t.Fatal(err)
 		}
-		cmd := exec.CommandContext(member.Within(t, 5*time.Minute), h2spec, append(c.flags, "--strict", "--path=/version", "--port="+port)...)
+		cmd := exec.CommandContext(member.Timeout(t, 5*time.Minute), h2spec, append(c.flags, "--strict", "--path=/version", "--port="+port)...)
 		out, _ := cmd.CombinedOutput() // The output lists the failures.
 		if !regexp.MustCompile(`(?m)^1\d\d tests, 1\d\d passed, ` + c.skipped + ` skipped, \d+ failed$`).Match(out) {
 			t.Errorf("%v: it did not come to its end:\n%s", c.flags, out)

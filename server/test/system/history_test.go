@@ -18,7 +18,7 @@ import (
 )
 
 // keysPerRound is how many keys the clients of a history share at a time.
-const keysOfRound = 6
+const keysPerRound = 6
 
 type callKind uint8
 
@@ -35,9 +35,9 @@ type call struct {
 	key, value, expect string
 	begin, end         int64
 	// known is set if the outcome is known. The following fields describe that outcome.
-	known bool
-	did   bool   // the delete or swap took effect
-	got   string // the value read by a get or a failed swap
+	known     bool
+	succeeded bool   // the delete or swap took effect
+	got       string // the value read by a get or a failed swap
 }
 
 // keyModel is the Porcupine model of one key. Its state is the value, or "" if the key does not exist.
@@ -49,12 +49,12 @@ var keyModel = porcupine.Model{
 		case callPut:
 			return true, c.value
 		case callDelete:
-			return !c.known || c.did == (value != ""), ""
+			return !c.known || c.succeeded == (value != ""), ""
 		case callSwap:
 			if value == c.expect {
-				return !c.known || c.did, c.value
+				return !c.known || c.succeeded, c.value
 			}
-			return !c.known || (!c.did && c.got == value), value
+			return !c.known || (!c.succeeded && c.got == value), value
 		}
 		return c.got == value, value
 	},
@@ -72,12 +72,12 @@ type round struct {
 func (r *round) key(i int) string { return fmt.Sprintf("h/%d/%d", r.n, i) }
 
 // endpoint is a client connection to either one member or any of several members.
-type door struct {
-	kv       clientv3.KV
-	answered atomic.Int64
-	mu       sync.Mutex
+type endpoint struct {
+	kv        clientv3.KV
+	responses atomic.Int64
+	mu        sync.Mutex
 	// latencies has the latency of each response. It is guarded by mu.
-	took []time.Duration
+	latencies []time.Duration
 }
 
 // history records the operations of concurrent clients on one cluster, and checks that they are linearizable.
@@ -86,24 +86,24 @@ type door struct {
 type history struct {
 	t *testing.T
 	// any connects to all members, and endpoints has one connection per member.
-	any   *door
-	doors map[*member.Member]*door
-	began time.Time
-	stop  context.CancelFunc
-	ctx   context.Context
+	any       *endpoint
+	endpoints map[*member.Member]*endpoint
+	began     time.Time
+	stop      context.CancelFunc
+	ctx       context.Context
 	// workers tracks the clients, and checkers tracks the goroutines that check finished rounds.
-	workers, settlers sync.WaitGroup
+	workers, checkers sync.WaitGroup
 	values            atomic.Int64
 	// timeoutNanos is the clients' request timeout.
-	patience       atomic.Int64
+	timeoutNanos   atomic.Int64
 	acked, unknown atomic.Int64
 
 	mu sync.Mutex
 	// current is the active round. finalValues has the possible final values of each key of earlier rounds.
 	// Both are guarded by mu.
-	now     *round
-	settled map[string]map[string]bool
-	failed  error
+	current     *round
+	finalValues map[string]map[string]bool
+	failed      error
 }
 
 // startHistory starts clients that send requests to any available member until end is called.
@@ -117,12 +117,12 @@ func startHistory(t *testing.T, workers int, members ...*member.Member) *history
 }
 
 // startHistoryPerMember starts the given number of clients per member, each of which uses only that member.
-func startHistoryAtEach(t *testing.T, workers int, members ...*member.Member) *history {
+func startHistoryPerMember(t *testing.T, workers int, members ...*member.Member) *history {
 	t.Helper()
 	h := newHistory(t, members)
 	for _, m := range members {
-		d := &door{kv: member.Connect(t, m)}
-		h.doors[m] = d
+		d := &endpoint{kv: member.Connect(t, m)}
+		h.endpoints[m] = d
 		for range workers {
 			h.workers.Go(func() { h.work(d) })
 		}
@@ -132,8 +132,8 @@ func startHistoryAtEach(t *testing.T, workers int, members ...*member.Member) *h
 
 func newHistory(t *testing.T, members []*member.Member) *history {
 	t.Helper()
-	h := &history{t: t, any: &door{kv: member.Connect(t, members...)}, doors: map[*member.Member]*door{}, began: time.Now(), settled: map[string]map[string]bool{}, now: newRound(0)}
-	h.patience.Store(int64(10 * time.Second))
+	h := &history{t: t, any: &endpoint{kv: member.Connect(t, members...)}, endpoints: map[*member.Member]*endpoint{}, began: time.Now(), finalValues: map[string]map[string]bool{}, current: newRound(0)}
+	h.timeoutNanos.Store(int64(10 * time.Second))
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	t.Cleanup(h.end)
 	return h
@@ -145,25 +145,25 @@ func (h *history) clock() int64 { return int64(time.Since(h.began)) }
 
 // work runs one client. After a failed request, the client only reads until it gets a response again, so that
 // an outage leaves few writes with an unknown outcome.
-func (h *history) work(d *door) {
+func (h *history) work(d *endpoint) {
 	guess := map[string]string{}
-	deaf := false
+	lastFailed := false
 	for h.ctx.Err() == nil {
 		h.mu.Lock()
-		r := h.now
+		r := h.current
 		r.calls.Add(1)
 		h.mu.Unlock()
-		c := h.choose(r.key(rand.IntN(keysOfRound)), guess, deaf)
-		h.ask(d, r, c)
+		c := h.choose(r.key(rand.IntN(keysPerRound)), guess, lastFailed)
+		h.execute(d, r, c)
 		r.calls.Done()
-		deaf = !c.known
+		lastFailed = !c.known
 		if c.known && c.kind != callDelete {
 			guess[c.key] = c.value
-			if c.kind == callGet || !c.did && c.kind == callSwap {
+			if c.kind == callGet || !c.succeeded && c.kind == callSwap {
 				guess[c.key] = c.got
 			}
 		}
-		if deaf {
+		if lastFailed {
 			h.pause()
 		}
 	}
@@ -177,10 +177,10 @@ func (h *history) pause() {
 	}
 }
 
-func (h *history) choose(key string, guess map[string]string, deaf bool) *call {
+func (h *history) choose(key string, guess map[string]string, lastFailed bool) *call {
 	c := &call{key: key, value: fmt.Sprint(h.values.Add(1)), expect: guess[key]}
 	switch n := rand.IntN(100); {
-	case deaf || n < 35:
+	case lastFailed || n < 35:
 		c.kind, c.value = callGet, ""
 	case n < 65:
 		c.kind = callPut
@@ -193,8 +193,8 @@ func (h *history) choose(key string, guess map[string]string, deaf bool) *call {
 }
 
 // execute performs a call and records it.
-func (h *history) ask(d *door, r *round, c *call) {
-	ctx, cancel := context.WithTimeout(h.ctx, time.Duration(h.patience.Load()))
+func (h *history) execute(d *endpoint, r *round, c *call) {
+	ctx, cancel := context.WithTimeout(h.ctx, time.Duration(h.timeoutNanos.Load()))
 	defer cancel()
 	c.begin = h.clock()
 	err := c.do(ctx, d.kv)
@@ -207,7 +207,7 @@ func (h *history) ask(d *door, r *round, c *call) {
 		c.end = math.MaxInt64
 	} else {
 		h.acked.Add(1)
-		d.note(time.Duration(c.end - c.begin))
+		d.recordResponse(time.Duration(c.end - c.begin))
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -221,7 +221,7 @@ func (c *call) do(ctx context.Context, kv clientv3.KV) error {
 		return err
 	case callDelete:
 		r, err := kv.Delete(ctx, c.key)
-		c.did = err == nil && r.Deleted > 0
+		c.succeeded = err == nil && r.Deleted > 0
 		return err
 	case callSwap:
 		is := clientv3.Compare(clientv3.Value(c.key), "=", c.expect)
@@ -232,7 +232,7 @@ func (c *call) do(ctx context.Context, kv clientv3.KV) error {
 		if err == nil && !r.Succeeded && len(r.Responses[0].GetResponseRange().Kvs) > 0 {
 			c.got = string(r.Responses[0].GetResponseRange().Kvs[0].Value)
 		}
-		c.did = err == nil && r.Succeeded
+		c.succeeded = err == nil && r.Succeeded
 		return err
 	}
 	r, err := kv.Get(ctx, c.key)
@@ -243,22 +243,22 @@ func (c *call) do(ctx context.Context, kv clientv3.KV) error {
 }
 
 // nextRound switches to new keys, and checks the previous round in the background.
-func (h *history) next() {
+func (h *history) nextRound() {
 	h.mu.Lock()
-	old := h.now
-	h.now = newRound(old.n + 1)
+	old := h.current
+	h.current = newRound(old.n + 1)
 	h.mu.Unlock()
-	h.settlers.Go(func() { h.settle(old) })
+	h.checkers.Go(func() { h.checkRound(old) })
 }
 
 // checkRound waits for the last call of a round, reads each key once more, and checks with Porcupine that
 // each key's history is linearizable.
-func (h *history) settle(r *round) {
+func (h *history) checkRound(r *round) {
 	r.calls.Wait()
-	for i := range keysOfRound {
+	for i := range keysPerRound {
 		final := &call{kind: callGet, key: r.key(i)}
 		for {
-			h.ask(h.any, r, final)
+			h.execute(h.any, r, final)
 			if final.known {
 				break
 			}
@@ -273,26 +273,26 @@ func (h *history) settle(r *round) {
 
 func (h *history) check(key string, calls []*call, final string) {
 	ops := make([]porcupine.Operation, len(calls))
-	may := map[string]bool{final: true}
+	possible := map[string]bool{final: true}
 	for i, c := range calls {
 		ops[i] = porcupine.Operation{Input: c, Call: c.begin, Output: c, Return: c.end}
 		if !c.known {
-			may[c.value] = true // The write may still take effect.
+			possible[c.value] = true // The write may still take effect.
 			if c.kind == callDelete {
-				may[""] = true
+				possible[""] = true
 			}
 		}
 	}
 	result := porcupine.CheckOperationsTimeout(keyModel, ops, time.Minute)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.settled[key] = may
+	h.finalValues[key] = possible
 	if result != porcupine.Ok && h.failed == nil {
-		h.failed = fmt.Errorf("the history of %s is not linearizable (%s): %s", key, result, story(calls))
+		h.failed = fmt.Errorf("the history of %s is not linearizable (%s): %s", key, result, formatCalls(calls))
 	}
 }
 
-func story(calls []*call) (s string) {
+func formatCalls(calls []*call) (s string) {
 	for _, c := range calls {
 		s += fmt.Sprintf("\n%+v", *c)
 	}
@@ -303,20 +303,20 @@ func story(calls []*call) (s string) {
 func (h *history) end() {
 	h.stop()
 	h.workers.Wait()
-	h.settlers.Wait()
+	h.checkers.Wait()
 }
 
 // verify checks the last round, stops the clients, and checks that each member's data matches the history.
 func (h *history) verify(members ...*member.Member) {
 	h.t.Helper()
-	h.next()
-	h.settlers.Wait()
+	h.nextRound()
+	h.checkers.Wait()
 	h.end()
 	if h.failed != nil {
 		h.t.Fatal(h.failed)
 	}
 	for _, m := range members {
-		r, err := member.Connect(h.t, m).Get(member.Within(h.t, time.Minute), "h/", clientv3.WithPrefix())
+		r, err := member.Connect(h.t, m).Get(member.Timeout(h.t, time.Minute), "h/", clientv3.WithPrefix())
 		if err != nil {
 			h.t.Fatal(err)
 		}
@@ -324,32 +324,32 @@ func (h *history) verify(members ...*member.Member) {
 		for _, kv := range r.Kvs {
 			have[string(kv.Key)] = string(kv.Value)
 		}
-		for key, may := range h.settled {
-			if !may[have[key]] {
-				h.t.Errorf("%s holds %q under %s, where one of %v belongs", m.Name, have[key], key, may)
+		for key, possible := range h.finalValues {
+			if !possible[have[key]] {
+				h.t.Errorf("%s holds %q under %s, where one of %v belongs", m.Name, have[key], key, possible)
 			}
 		}
 	}
-	if len(h.settled) == 0 || h.acked.Load() == 0 {
+	if len(h.finalValues) == 0 || h.acked.Load() == 0 {
 		h.t.Fatal("no history was recorded")
 	}
 }
 
 // awaitProgress waits for n more responses.
-func (h *history) progress(n int64) {
+func (h *history) awaitProgress(n int64) {
 	h.t.Helper()
-	h.further(n, "a member", &h.acked)
+	h.awaitResponses(n, "a member", &h.acked)
 }
 
 // awaitProgressAt waits for n more responses from each of the members.
-func (h *history) progressAt(n int64, members ...*member.Member) {
+func (h *history) awaitProgressAt(n int64, members ...*member.Member) {
 	h.t.Helper()
 	for _, m := range members {
-		h.further(n, m.Name, &h.doors[m].answered)
+		h.awaitResponses(n, m.Name, &h.endpoints[m].responses)
 	}
 }
 
-func (h *history) further(n int64, who string, answered *atomic.Int64) {
+func (h *history) awaitResponses(n int64, who string, answered *atomic.Int64) {
 	h.t.Helper()
 	before := answered.Load()
 	member.Eventually(h.t, 60*time.Second, func() error {
@@ -360,21 +360,21 @@ func (h *history) further(n int64, who string, answered *atomic.Int64) {
 	})
 }
 
-func (d *door) note(took time.Duration) {
-	d.answered.Add(1)
+func (d *endpoint) recordResponse(took time.Duration) {
+	d.responses.Add(1)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.took = append(d.took, took)
+	d.latencies = append(d.latencies, took)
 }
 
 // latencySummary describes the members' response latencies since the previous call.
-func (h *history) pace(members ...*member.Member) string {
+func (h *history) latencySummary(members ...*member.Member) string {
 	var took []time.Duration
 	for _, m := range members {
-		d := h.doors[m]
+		d := h.endpoints[m]
 		d.mu.Lock()
-		took = append(took, d.took...)
-		d.took = nil
+		took = append(took, d.latencies...)
+		d.latencies = nil
 		d.mu.Unlock()
 	}
 	if len(took) == 0 {

@@ -18,7 +18,7 @@ var keyspaceNames = []string{"tenant-a", "tenant-b"}
 
 // readKeyspaceName returns the name of the keyspace that a client is connected to, as stored by
 // putKeyspaceNames.
-func storeOf(ctx context.Context, c *clientv3.Client) (string, error) {
+func readKeyspaceName(ctx context.Context, c *clientv3.Client) (string, error) {
 	r, err := c.Get(ctx, "name")
 	if err != nil || len(r.Kvs) != 1 {
 		return "", fmt.Errorf("%v, %w", r, err)
@@ -27,14 +27,14 @@ func storeOf(ctx context.Context, c *clientv3.Client) (string, error) {
 }
 
 // putKeyspaceNames stores each keyspace's name in that keyspace, under the key "name".
-func nameStores(t *testing.T, m *member.Member) {
+func putKeyspaceNames(t *testing.T, m *member.Member) {
 	t.Helper()
-	ctx := member.Within(t, member.Patience)
+	ctx := member.Timeout(t, member.RequestTimeout)
 	if _, err := member.Connect(t, m).Put(ctx, "name", "default"); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range keyspaceNames {
-		if _, err := connectBy(t, keyspaceURL(t, m, name), m.ClientAddr).Put(ctx, "name", name); err != nil {
+		if _, err := connectVia(t, keyspaceURL(t, m, name), m.ClientAddr).Put(ctx, "name", name); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -42,10 +42,10 @@ func nameStores(t *testing.T, m *member.Member) {
 
 // The gRPC proxy serves the keyspace of its endpoints, regardless of the host name that clients use. The
 // gateway forwards traffic unchanged, so the client's host name selects the keyspace.
-func TestProxiesOfKeyspaces(t *testing.T) {
+func TestKeyspacesThroughProxies(t *testing.T) {
 	t.Parallel()
 	m := startWithKeyspaces(t, member.Engines()[0], keyspaceNames...)
-	nameStores(t, m)
+	putKeyspaceNames(t, m)
 	_, port, _ := net.SplitHostPort(m.ClientAddr)
 	for _, c := range []struct {
 		proxy []string
@@ -58,15 +58,15 @@ func TestProxiesOfKeyspaces(t *testing.T) {
 	} {
 		t.Run(c.proxy[0]+" "+c.stores[0], func(t *testing.T) {
 			listen := freeport.On("127.0.0.1")
-			ended := startKnowing(t, keyspaceNames, member.Program, append(c.proxy, "--listen-addr="+listen)...)
+			ended := startWithHostsFile(t, keyspaceNames, member.Binary, append(c.proxy, "--listen-addr="+listen)...)
 			for i, host := range []string{"localhost", "tenant-a." + keyspaceDomain, "tenant-b." + keyspaceDomain} {
-				client := connectBy(t, "http://"+host+":1", listen)
+				client := connectVia(t, "http://"+host+":1", listen)
 				var store string
-				member.Eventually(t, member.StartPatience, func() (err error) {
-					failIfClosed(t, ended)
+				member.Eventually(t, member.StartTimeout, func() (err error) {
+					failIfExited(t, ended)
 					ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 					defer cancel()
-					store, err = storeOf(ctx, client)
+					store, err = readKeyspaceName(ctx, client)
 					return err
 				})
 				if store != c.stores[i] {

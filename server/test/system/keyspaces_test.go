@@ -45,7 +45,7 @@ func keyspaceURL(t *testing.T, m *member.Member, keyspace string) string {
 }
 
 // connectVia returns a client for url that dials address instead of resolving the URL's host name.
-func connectBy(t *testing.T, url, address string) *clientv3.Client {
+func connectVia(t *testing.T, url, address string) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{url}, Logger: zap.NewNop(),
@@ -63,7 +63,7 @@ func connectBy(t *testing.T, url, address string) *clientv3.Client {
 // startWithHostsFile starts a process with a private /etc/hosts that resolves the keyspaces' host names, and
 // kills it when the test ends. The returned channel is closed when the process exits. The test is skipped if
 // /etc/hosts cannot be replaced.
-func startKnowing(t *testing.T, keyspaces []string, program string, args ...string) (ended <-chan struct{}) {
+func startWithHostsFile(t *testing.T, keyspaces []string, binary string, args ...string) (ended <-chan struct{}) {
 	t.Helper()
 	hosts := "127.0.0.1 localhost"
 	for _, name := range keyspaces {
@@ -80,7 +80,7 @@ func startKnowing(t *testing.T, keyspaces []string, program string, args ...stri
 	if out, err := exec.Command("unshare", append(through, "true")...).CombinedOutput(); err != nil {
 		t.Skipf("cannot give a process a private /etc/hosts: %v: %s", err, strings.TrimSpace(string(out)))
 	}
-	cmd := exec.Command("unshare", append(append(through, program), args...)...)
+	cmd := exec.Command("unshare", append(append(through, binary), args...)...)
 	out := &member.Output{}
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.Env = append(os.Environ(), member.Env...)
@@ -96,14 +96,14 @@ func startKnowing(t *testing.T, keyspaces []string, program string, args ...stri
 		_ = cmd.Process.Kill() // The process may have already exited.
 		<-done
 		if t.Failed() {
-			t.Logf("output of %s:\n%s", filepath.Base(program), member.Tail(out.String(), 40))
+			t.Logf("output of %s:\n%s", filepath.Base(binary), member.Tail(out.String(), 40))
 		}
 	})
 	return done
 }
 
 // failIfExited fails the test if the process that it is waiting for has exited.
-func failIfClosed(t *testing.T, ended <-chan struct{}) {
+func failIfExited(t *testing.T, ended <-chan struct{}) {
 	t.Helper()
 	select {
 	case <-ended:

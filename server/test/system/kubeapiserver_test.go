@@ -26,18 +26,18 @@ import (
 // isolated from each other.
 func TestKubeAPIServersInKeyspaces(t *testing.T) {
 	t.Parallel()
-	program := filepath.Join(os.Getenv("KUBEBUILDER_ASSETS"), "kube-apiserver")
-	if _, err := os.Stat(program); err != nil || !filepath.IsAbs(program) {
+	binary := filepath.Join(os.Getenv("KUBEBUILDER_ASSETS"), "kube-apiserver")
+	if _, err := os.Stat(binary); err != nil || !filepath.IsAbs(binary) {
 		t.Skip("KUBEBUILDER_ASSETS is not a directory with a kube-apiserver; `make kube-assets` builds one")
 	}
 	m := startWithKeyspaces(t, member.Engines()[0], keyspaceNames...)
 	servers := map[string]*kubeAPIServer{}
 	for _, name := range keyspaceNames {
-		servers[name] = startKubeAPIServer(t, program, keyspaceURL(t, m, name))
+		servers[name] = startKubeAPIServer(t, binary, keyspaceURL(t, m, name))
 	}
 	for name, s := range servers {
 		member.Eventually(t, 5*time.Minute, func() error { // long enough for a busy machine
-			failIfClosed(t, s.ended)
+			failIfExited(t, s.exited)
 			_, err := s.call(http.MethodGet, "/readyz", nil)
 			return err
 		})
@@ -58,14 +58,14 @@ func TestKubeAPIServersInKeyspaces(t *testing.T) {
 		}
 	}
 	// Nothing was written to the default keyspace.
-	if r, err := member.Connect(t, m).Get(member.Within(t, member.Patience), "/registry/namespaces/of-tenant-a"); err != nil || r.Count != 0 {
+	if r, err := member.Connect(t, m).Get(member.Timeout(t, member.RequestTimeout), "/registry/namespaces/of-tenant-a"); err != nil || r.Count != 0 {
 		t.Errorf("the default keyspace has %v, %v", r, err)
 	}
 }
 
 // kubeAPIServer is a running kube-apiserver.
 type kubeAPIServer struct {
-	ended  <-chan struct{}
+	exited <-chan struct{}
 	url    string
 	client *http.Client
 }
@@ -73,7 +73,7 @@ type kubeAPIServer struct {
 // adminToken is the bearer token of a user in system:masters.
 const adminToken = "admin"
 
-func startKubeAPIServer(t *testing.T, program, etcd string) *kubeAPIServer {
+func startKubeAPIServer(t *testing.T, binary, etcd string) *kubeAPIServer {
 	t.Helper()
 	dir := t.TempDir()
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
@@ -91,14 +91,14 @@ func startKubeAPIServer(t *testing.T, program, etcd string) *kubeAPIServer {
 	}
 	address := freeport.On("127.0.0.1")
 	_, port, _ := net.SplitHostPort(address)
-	ended := startKnowing(t, keyspaceNames, program,
+	ended := startWithHostsFile(t, keyspaceNames, binary,
 		"--etcd-servers="+etcd, "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--secure-port="+port,
 		"--cert-dir="+dir, "--token-auth-file="+filepath.Join(dir, "tokens.csv"), "--authorization-mode=RBAC",
 		"--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.0.0.0/24", "--service-account-issuer=https://kubernetes.test",
 		"--service-account-key-file="+filepath.Join(dir, "accounts.key"), "--service-account-signing-key-file="+filepath.Join(dir, "accounts.key"))
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}} // The certificate is self-signed.
 	t.Cleanup(transport.CloseIdleConnections)
-	return &kubeAPIServer{ended: ended, url: "https://" + address, client: &http.Client{Transport: transport, Timeout: member.Patience}}
+	return &kubeAPIServer{exited: ended, url: "https://" + address, client: &http.Client{Transport: transport, Timeout: member.RequestTimeout}}
 }
 
 // call sends a request and returns the response body. A status of 300 or above is an error.
@@ -114,22 +114,22 @@ func (s *kubeAPIServer) call(method, path string, body []byte) ([]byte, error) {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(resp.Body)
+	respBody, err := io.ReadAll(resp.Body)
 	if err == nil && resp.StatusCode >= http.StatusMultipleChoices {
-		err = fmt.Errorf("%s %s: %s: %s", method, path, resp.Status, answer)
+		err = fmt.Errorf("%s %s: %s: %s", method, path, resp.Status, respBody)
 	}
-	return answer, err
+	return respBody, err
 }
 
 func (s *kubeAPIServer) namespaces() (names []string, err error) {
-	answer, err := s.call(http.MethodGet, "/api/v1/namespaces", nil)
+	respBody, err := s.call(http.MethodGet, "/api/v1/namespaces", nil)
 	if err != nil {
 		return nil, err
 	}
 	var list struct {
 		Items []struct{ Metadata struct{ Name string } }
 	}
-	if err := json.Unmarshal(answer, &list); err != nil {
+	if err := json.Unmarshal(respBody, &list); err != nil {
 		return nil, err
 	}
 	for _, n := range list.Items {

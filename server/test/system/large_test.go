@@ -26,16 +26,16 @@ var largeKeys = flag.Int("large.keys", 20_000, "number of keys (32-byte keys, 25
 // random keys, scans all keys, and restarts the member.
 func TestLarge(t *testing.T) {
 	for _, engine := range member.Engines() { // Run sequentially, because the test measures performance.
-		t.Run(engine, func(t *testing.T) { large(t, engine) })
+		t.Run(engine, func(t *testing.T) { testLarge(t, engine) })
 	}
 }
 
-func large(t *testing.T, engine string) {
+func testLarge(t *testing.T, engine string) {
 	const keyBytes, valueBytes = 32, 256
 	m := member.NewCluster(t, engine, 1, "--quota-backend-bytes=17179869184")[0]
-	limitServer(t, m, engine)
-	startLimited(t, m)
-	ctx := member.Within(t, time.Hour)
+	limitMemory(t, m, engine)
+	startAndWait(t, m)
+	ctx := member.Timeout(t, time.Hour)
 	c := member.Connect(t, m)
 
 	load := runBench(t, "get", m, fmt.Sprint("--key-space=", *largeKeys), "--count=200000", "--duration=10m", "--connections=8")
@@ -59,7 +59,7 @@ func large(t *testing.T, engine string) {
 	logical := float64(*largeKeys+*largeKeys/10) * (keyBytes + valueBytes)
 	t.Logf("a tenth written again: p99 %.0f µs; compacted in %s; read at random after it: p99 %s; scanned in %s; %.1f bytes written for each of keys and values",
 		again.Total.P99, compacted.Round(time.Millisecond), p99, scanned.Round(time.Millisecond), float64(writtenBytes(t, m))/logical)
-	wantWithinLimit(t, m, "loaded")
+	checkPeakMemory(t, m, "loaded")
 
 	// A shutdown during a compaction writes no index checkpoint, and the next start would read all rows.
 	member.Eventually(t, 10*time.Minute, func() error {
@@ -70,7 +70,7 @@ func large(t *testing.T, engine string) {
 	})
 	m.Terminate()
 	began = time.Now()
-	startLimited(t, m)
+	startAndWait(t, m)
 	t.Logf("served %s after a new start", time.Since(began).Round(time.Millisecond))
 	if log := m.Output.String(); !strings.Contains(log, "loaded the key index from its checkpoint") {
 		t.Errorf("the start read all rows: %s", log[max(0, len(log)-3000):])
@@ -78,20 +78,20 @@ func large(t *testing.T, engine string) {
 	if r, err := member.Connect(t, m).Get(ctx, "bench/", clientv3.WithPrefix(), clientv3.WithCountOnly()); err != nil || r.Count != int64(*largeKeys) {
 		t.Errorf("%v keys of %d after a new start: %v", r, *largeKeys, err)
 	}
-	wantWithinLimit(t, m, "started again")
+	checkPeakMemory(t, m, "started again")
 }
 
 // startAndWait starts a member and waits until it serves requests.
-func startLimited(t *testing.T, m *member.Member) {
+func startAndWait(t *testing.T, m *member.Member) {
 	t.Helper()
 	m.Start()
 	m.WaitServingFor(10 * time.Minute) // Loading very many keys is slow.
 }
 
 // checkPeakMemory checks that a member's peak RSS is within its memory limit.
-func wantWithinLimit(t *testing.T, m *member.Member, when string) {
+func checkPeakMemory(t *testing.T, m *member.Member, when string) {
 	t.Helper()
-	peak := peakBytes(t, m, "VmHWM")
+	peak := procStatusBytes(t, m, "VmHWM")
 	t.Logf("%s: peak RSS %d MiB of %d", when, peak>>20, *overloadMiB)
 	if peak > *overloadMiB<<20 {
 		t.Errorf("%s: %d MiB", when, peak>>20)

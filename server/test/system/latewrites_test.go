@@ -16,7 +16,7 @@ func TestFaultsNoLateWrites(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		members := member.NewCluster(t, engine, 3, faultFlags...)
-		l := throughRelays(t, members)
+		l := connectByRelays(t, members)
 		member.StartAll(members)
 		leader := member.Leader(t, members)
 		rest := member.Others(members, leader)
@@ -26,8 +26,8 @@ func TestFaultsNoLateWrites(t *testing.T) {
 		for i, m := range members {
 			places[m] = i
 		}
-		l.spoil(len(members), link{refused: true}, func(from, to int) bool { return from == places[apart] && to == places[leader] })
-		member.Eventually(t, member.Patience, func() error {
+		l.setFault(len(members), link{refused: true}, func(from, to int) bool { return from == places[apart] && to == places[leader] })
+		member.Eventually(t, member.RequestTimeout, func() error {
 			for line := range strings.Lines(member.HTTPGet(t, "http://"+apart.ClientAddr+"/metrics")) {
 				if strings.HasPrefix(line, "etcd_network_active_peers{") && strings.HasSuffix(line, " 0\n") {
 					return nil
@@ -46,18 +46,18 @@ func TestFaultsNoLateWrites(t *testing.T) {
 		failing()
 		patient := make(chan error, 1) // This write is queued behind the one that failed.
 		go func() {
-			_, err := at.Put(member.Within(t, member.Patience), "other", "")
+			_, err := at.Put(member.Timeout(t, member.RequestTimeout), "other", "")
 			patient <- err
 		}()
 		failing()
-		if _, err := elsewhere.Put(member.Within(t, member.Patience), "k", "new"); err != nil {
+		if _, err := elsewhere.Put(member.Timeout(t, member.RequestTimeout), "k", "new"); err != nil {
 			t.Fatal(err)
 		}
 		l.heal()
 		if err := <-patient; err != nil {
 			t.Logf("the write that waited: %v", err)
 		}
-		r, err := elsewhere.Get(member.Within(t, member.Patience), "k")
+		r, err := elsewhere.Get(member.Timeout(t, member.RequestTimeout), "k")
 		if err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != "new" {
 			t.Errorf("the newest write is gone: %v, %v", r, err)
 		}

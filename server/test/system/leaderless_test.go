@@ -14,20 +14,20 @@ import (
 
 // maxWriteLatency is how long a write may take in these tests, even on a busy machine. It is shorter than the
 // request timeout, which a hung write would reach.
-const hang = 5 * time.Second
+const maxWriteLatency = 5 * time.Second
 
 // All connections of a leader close while its process stays alive. It remains the leader, and no write hangs.
-func TestConnectionsOfTheLeaderEnd(t *testing.T) {
+func TestLeaderSurvivesClosedConnections(t *testing.T) {
 	t.Parallel()
-	members := member.NewCluster(t, member.Engines()[0], 3, patientFlags...)
-	l := throughRelays(t, members)
+	members := member.NewCluster(t, member.Engines()[0], 3, slowElectionFlags...)
+	l := connectByRelays(t, members)
 	member.StartAll(members)
 	leader := member.Leader(t, members)
 	term := termOf(t, leader)
-	w := writeThrough(t, member.Others(members, leader))
+	w := startTimedWriters(t, member.Others(members, leader))
 	for range 5 {
 		w.await(100)
-		l.endConnections(slices.Index(members, leader))
+		l.closeConnections(slices.Index(members, leader))
 	}
 	w.await(100)
 	w.end()
@@ -38,12 +38,12 @@ func TestConnectionsOfTheLeaderEnd(t *testing.T) {
 
 // When the leader is killed, the other members elect a new one well before the election timeout, and no write
 // hangs.
-func TestLeaderIsKilled(t *testing.T) {
+func TestFastFailoverAfterLeaderKill(t *testing.T) {
 	t.Parallel()
-	members := member.StartCluster(t, member.Engines()[0], 3, patientFlags...)
+	members := member.StartCluster(t, member.Engines()[0], 3, slowElectionFlags...)
 	for range 3 {
 		leader := member.Leader(t, members)
-		w := writeThrough(t, member.Others(members, leader))
+		w := startTimedWriters(t, member.Others(members, leader))
 		w.await(100)
 		leader.Signal(syscall.SIGKILL)
 		w.await(100)
@@ -54,11 +54,11 @@ func TestLeaderIsKilled(t *testing.T) {
 }
 
 // slowElectionFlags set an election timeout that is longer than maxWriteLatency.
-var patientFlags = []string{"--election-timeout=10000"}
+var slowElectionFlags = []string{"--election-timeout=10000"}
 
 func termOf(t *testing.T, m *member.Member) uint64 {
 	t.Helper()
-	s, err := member.Connect(t, m).Status(member.Within(t, member.Patience), m.ClientAddr)
+	s, err := member.Connect(t, m).Status(member.Timeout(t, member.RequestTimeout), m.ClientAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func termOf(t *testing.T, m *member.Member) uint64 {
 
 // timedWriters continuously put keys through some members, and check that each response arrives within
 // maxWriteLatency.
-type writes struct {
+type timedWriters struct {
 	t    *testing.T
 	stop context.CancelFunc
 	all  sync.WaitGroup
@@ -75,10 +75,10 @@ type writes struct {
 	done chan struct{}
 }
 
-func writeThrough(t *testing.T, members []*member.Member) *writes {
+func startTimedWriters(t *testing.T, members []*member.Member) *timedWriters {
 	t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
-	w := &writes{t: t, stop: stop, done: make(chan struct{})}
+	w := &timedWriters{t: t, stop: stop, done: make(chan struct{})}
 	t.Cleanup(w.end)
 	for i := range 8 {
 		c := member.Connect(t, members[i%len(members)])
@@ -86,7 +86,7 @@ func writeThrough(t *testing.T, members []*member.Member) *writes {
 			for ctx.Err() == nil {
 				began := time.Now()
 				_, err := c.Put(context.Background(), fmt.Sprint("k", i), "v")
-				if took := time.Since(began); took > hang {
+				if took := time.Since(began); took > maxWriteLatency {
 					t.Errorf("a write took %s: %v", took, err)
 				}
 				if err != nil {
@@ -103,9 +103,9 @@ func writeThrough(t *testing.T, members []*member.Member) *writes {
 }
 
 // await waits for n more successful puts.
-func (w *writes) await(n int) {
+func (w *timedWriters) await(n int) {
 	w.t.Helper()
-	limit := time.After(member.StartPatience)
+	limit := time.After(member.StartTimeout)
 	for range n {
 		select {
 		case <-w.done:
@@ -115,4 +115,4 @@ func (w *writes) await(n int) {
 	}
 }
 
-func (w *writes) end() { w.stop(); w.all.Wait() }
+func (w *timedWriters) end() { w.stop(); w.all.Wait() }

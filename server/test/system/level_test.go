@@ -18,19 +18,19 @@ import (
 // explains why.
 func TestFinishUpgrade(t *testing.T) {
 	t.Parallel()
-	if *olderProgram == "" {
+	if *olderBinary == "" {
 		t.Skip("requires the server binary of an older version (-upgrade.from); make upgrade-test builds one")
 	}
 	members := member.NewCluster(t, member.Engines()[0], 3, "--heartbeat-interval=50", "--election-timeout=500")
 	for _, m := range members[:2] {
-		m.Program = *olderProgram
+		m.Binary = *olderBinary
 	}
 	member.StartAll(members)
 	newest := members[2]
 	c := member.Connect(t, members...)
 	put := func() {
 		t.Helper()
-		if _, err := c.Put(member.Within(t, member.Patience), "a", "1"); err != nil {
+		if _, err := c.Put(member.Timeout(t, member.RequestTimeout), "a", "1"); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -38,17 +38,17 @@ func TestFinishUpgrade(t *testing.T) {
 	if out := upgradeCommand(t, newest, "finish", false); !strings.Contains(out, members[0].Name+" runs an older version") {
 		t.Errorf("with two members of an older version: %s", out)
 	}
-	if out := run(t, newest, false, "keyspace", "create", "a"); !strings.Contains(out, members[0].Name+" runs an older version") {
+	if out := runCLI(t, newest, false, "keyspace", "create", "a"); !strings.Contains(out, members[0].Name+" runs an older version") {
 		t.Errorf("a keyspace beside an older version: %s", out)
 	}
-	restart := func(m *member.Member, program string) {
+	restart := func(m *member.Member, binary string) {
 		m.Terminate()
-		m.Program = program
+		m.Binary = binary
 		m.Start()
 	}
-	for _, program := range []string{"", *olderProgram, ""} { // Upgrade, roll back, and upgrade again.
+	for _, binary := range []string{"", *olderBinary, ""} { // Upgrade, roll back, and upgrade again.
 		for _, m := range members[:2] {
-			restart(m, program)
+			restart(m, binary)
 			m.WaitServing()
 		}
 		put()
@@ -56,7 +56,7 @@ func TestFinishUpgrade(t *testing.T) {
 	if out := upgradeCommand(t, newest, "status", true); !strings.Contains(out, fmt.Sprint("all members support level ", state.NewestLevel)) {
 		t.Errorf("status before: %s", out)
 	}
-	run(t, newest, true, "keyspace", "create", "a") // This implicitly finishes the upgrade.
+	runCLI(t, newest, true, "keyspace", "create", "a") // This implicitly finishes the upgrade.
 	upgradeCommand(t, newest, "finish", true)
 	if out := upgradeCommand(t, members[0], "status", true); !strings.Contains(out, fmt.Sprintf("All features that the members support are enabled (feature level %d)", state.NewestLevel)) {
 		t.Errorf("status after: %s", out)
@@ -64,25 +64,25 @@ func TestFinishUpgrade(t *testing.T) {
 	put()
 
 	old := members[0]
-	restart(old, *olderProgram)
-	if code := old.ExitCode(member.StartPatience); code != exit.VersionTooOld {
+	restart(old, *olderBinary)
+	if code := old.ExitCode(member.StartTimeout); code != exit.VersionTooOld {
 		t.Errorf("an older version on a member's data ends with %d:\n%s", code, member.Tail(old.Output.String(), 3))
 	}
-	old.Program = ""
+	old.Binary = ""
 	old.Start()
 	old.WaitServing()
 
-	joiner := member.Joiner(t, "joiner", old.Engine, members)
-	joiner.Program = *olderProgram
+	joiner := member.NewJoiner(t, "joiner", old.Engine, members)
+	joiner.Binary = *olderBinary
 	member.AddLearner(t, c, joiner)
 	joiner.Start()
-	if code := joiner.ExitCode(member.StartPatience); code == 0 || !strings.Contains(joiner.Output.String(), "run a newer version of MetaStore") {
+	if code := joiner.ExitCode(member.StartTimeout); code == 0 || !strings.Contains(joiner.Output.String(), "run a newer version of MetaStore") {
 		t.Errorf("an older version that joins ends with %d:\n%s", code, member.Tail(joiner.Output.String(), 3))
 	}
-	joiner.Program = ""
+	joiner.Binary = ""
 	joiner.Start()
-	member.Eventually(t, member.StartPatience, func() error {
-		_, err := member.Connect(t, joiner).Get(member.Within(t, member.Patience), "a", clientv3.WithSerializable())
+	member.Eventually(t, member.StartTimeout, func() error {
+		_, err := member.Connect(t, joiner).Get(member.Timeout(t, member.RequestTimeout), "a", clientv3.WithSerializable())
 		return err
 	})
 	member.CheckHashes(t, members)
@@ -91,13 +91,13 @@ func TestFinishUpgrade(t *testing.T) {
 // upgradeCommand runs "metastore upgrade" with runCLI.
 func upgradeCommand(t *testing.T, m *member.Member, verb string, succeeds bool) string {
 	t.Helper()
-	return run(t, m, succeeds, "upgrade", verb)
+	return runCLI(t, m, succeeds, "upgrade", verb)
 }
 
 // runCLI runs a metastore command against a member, checks whether it succeeds, and returns its output.
-func run(t *testing.T, m *member.Member, succeeds bool, args ...string) string {
+func runCLI(t *testing.T, m *member.Member, succeeds bool, args ...string) string {
 	t.Helper()
-	out, err := exec.Command(member.Program, append(args, "--endpoints="+m.ClientURL())...).CombinedOutput()
+	out, err := exec.Command(member.Binary, append(args, "--endpoints="+m.ClientURL())...).CombinedOutput()
 	if (err == nil) != succeeds {
 		t.Fatalf("metastore %s: %v\n%s", strings.Join(args, " "), err, out)
 	}

@@ -17,8 +17,8 @@ func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "4") // The command line can override this.
 	dir, err := os.MkdirTemp("", "metastore")
 	if err == nil {
-		member.Program = filepath.Join(dir, "metastore")
-		err = build(member.Program)
+		member.Binary = filepath.Join(dir, "metastore")
+		err = build(member.Binary)
 	}
 	code := 1
 	if err != nil {

@@ -24,12 +24,12 @@ func TestGrowAndShrink(t *testing.T) {
 		members := member.StartCluster(t, engine, 1)
 		c := member.Connect(t, members...)
 		l := member.StartLoad(c, 2)
-		defer l.End()
+		defer l.Stop()
 		ids := map[*member.Member]uint64{}
 		for _, name := range []string{"m1", "m2"} {
-			m := member.Joiner(t, name, engine, members)
+			m := member.NewJoiner(t, name, engine, members)
 			id := member.AddLearner(t, c, m)
-			if _, err := c.MemberPromote(member.Within(t, 10*time.Second), id); !errors.Is(err, rpctypes.ErrMemberLearnerNotReady) && !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
+			if _, err := c.MemberPromote(member.Timeout(t, 10*time.Second), id); !errors.Is(err, rpctypes.ErrMemberLearnerNotReady) && !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
 				t.Fatalf("promoting a learner that never started: %v", err)
 			}
 			m.Start()
@@ -38,7 +38,7 @@ func TestGrowAndShrink(t *testing.T) {
 			m.WaitServing()
 			ids[m] = id
 		}
-		list, err := c.MemberList(member.Within(t, 10*time.Second))
+		list, err := c.MemberList(member.Timeout(t, 10*time.Second))
 		if err != nil || len(list.Members) != 3 {
 			t.Fatalf("members %v, %v", list, err)
 		}
@@ -49,7 +49,7 @@ func TestGrowAndShrink(t *testing.T) {
 		}
 		gone := members[2]
 		member.Eventually(t, 30*time.Second, func() error {
-			_, err := c.MemberRemove(member.Within(t, 10*time.Second), ids[gone])
+			_, err := c.MemberRemove(member.Timeout(t, 10*time.Second), ids[gone])
 			if err != nil && !errors.Is(err, rpctypes.ErrUnhealthy) {
 				t.Fatal(err)
 			}
@@ -63,7 +63,7 @@ func TestGrowAndShrink(t *testing.T) {
 		if code := gone.ExitCode(20 * time.Second); code != exit.Removed {
 			t.Fatalf("the removed member, started again, ended with code %d:\n%s", code, member.Tail(gone.Output.String(), 5))
 		}
-		l.End()
+		l.Stop()
 		if n := l.Failed.Load(); n > 0 {
 			t.Errorf("%d writes failed while the membership changed", n)
 		}
@@ -74,28 +74,28 @@ func TestGrowAndShrink(t *testing.T) {
 
 // Adding a second voter that has not started leaves a single member without a quorum. That request still gets
 // a response, and the next addition is rejected, both before the client times out.
-func TestGrowBeforeTheSecondStarts(t *testing.T) {
+func TestAddVoterBeforeItStarts(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		c := member.Connect(t, member.StartCluster(t, engine, 1)...)
-		if _, err := c.MemberAdd(member.Within(t, 5*time.Second), []string{"http://127.0.0.1:1"}); err != nil {
+		if _, err := c.MemberAdd(member.Timeout(t, 5*time.Second), []string{"http://127.0.0.1:1"}); err != nil {
 			t.Fatalf("adding a second member: %v", err)
 		}
-		if _, err := c.MemberAdd(member.Within(t, 5*time.Second), []string{"http://127.0.0.1:2"}); !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
+		if _, err := c.MemberAdd(member.Timeout(t, 5*time.Second), []string{"http://127.0.0.1:2"}); !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
 			t.Fatalf("adding a third member before the second started: %v", err)
 		}
 	})
 }
 
-func TestLearnerServesLittle(t *testing.T) {
+func TestLearnerServesOnlySerializableReads(t *testing.T) {
 	t.Parallel()
 	members := member.StartCluster(t, config.EngineMemory, 1)
 	c := member.Connect(t, members...)
-	ctx := member.Within(t, 60*time.Second)
+	ctx := member.Timeout(t, 60*time.Second)
 	if _, err := c.Put(ctx, "k", "v"); err != nil {
 		t.Fatal(err)
 	}
-	m := member.Joiner(t, "m1", config.EngineMemory, members)
+	m := member.NewJoiner(t, "m1", config.EngineMemory, members)
 	member.AddLearner(t, c, m)
 	m.Start()
 	lc := member.Connect(t, m)
@@ -110,9 +110,9 @@ func TestLearnerServesLittle(t *testing.T) {
 		t.Fatalf("status %+v, %v", s, err)
 	}
 	for what, err := range map[string]error{
-		"put":               second(lc.Put(ctx, "k", "w")),
-		"linearizable read": second(lc.Get(ctx, "k")),
-		"grant":             second(lc.Grant(ctx, 10)),
+		"put":               errOnly(lc.Put(ctx, "k", "w")),
+		"linearizable read": errOnly(lc.Get(ctx, "k")),
+		"grant":             errOnly(lc.Grant(ctx, 10)),
 	} {
 		if err == nil || !strings.Contains(err.Error(), "rpc not supported for learner") {
 			t.Errorf("%s on a learner: %v", what, err)
@@ -124,11 +124,11 @@ func TestLearnerServesLittle(t *testing.T) {
 	}
 }
 
-func second[T any](_ T, err error) error { return err }
+func errOnly[T any](_ T, err error) error { return err }
 
 // A member that has lost its data must not continue under its old identity, whether --initial-cluster-state
 // is "new" or "existing".
-func TestLostDataIsNoticed(t *testing.T) {
+func TestDataLossIsDetected(t *testing.T) {
 	t.Parallel()
 	for _, state := range []string{"new", "existing"} {
 		t.Run(state, func(t *testing.T) {
@@ -152,14 +152,14 @@ func TestLostDataIsNoticed(t *testing.T) {
 
 // A member that has lost its data queries one hung peer and one lagging peer. Together with the lagging peer,
 // it could elect a leader that lacks an acknowledged write.
-func TestLostDataBesideMemberThatHangs(t *testing.T) {
+func TestDataLossIsDetectedWithHungPeer(t *testing.T) {
 	t.Parallel()
 	members := member.StartCluster(t, config.EngineMemory, 3)
 	hangs, empty, lags := members[0], members[1], members[2]
 	lags.Signal(syscall.SIGSTOP)
 	c := member.Connect(t, hangs)
 	member.Eventually(t, 30*time.Second, func() error {
-		return second(c.Put(member.Within(t, 5*time.Second), "k", "v"))
+		return errOnly(c.Put(member.Timeout(t, 5*time.Second), "k", "v"))
 	})
 	hangs.Signal(syscall.SIGSTOP)
 	empty.Kill()
@@ -172,7 +172,7 @@ func TestLostDataBesideMemberThatHangs(t *testing.T) {
 	hangs.Signal(syscall.SIGCONT)
 	c = member.Connect(t, lags)
 	member.Eventually(t, 30*time.Second, func() error {
-		r, err := c.Get(member.Within(t, 5*time.Second), "k")
+		r, err := c.Get(member.Timeout(t, 5*time.Second), "k")
 		if err == nil && len(r.Kvs) != 1 {
 			t.Fatal("an acknowledged write is gone")
 		}
@@ -181,14 +181,14 @@ func TestLostDataBesideMemberThatHangs(t *testing.T) {
 }
 
 // The last member of a new cluster may start late, even with high latency between members.
-func TestLateFirstStartFarAway(t *testing.T) {
+func TestLateFirstStartWithHighLatency(t *testing.T) {
 	t.Parallel()
 	members := member.NewCluster(t, member.Engines()[0], 3, "--heartbeat-interval=300", "--election-timeout=3000")
-	links := throughRelays(t, members)
-	links.spoil(3, link{delay: 150 * time.Millisecond}, all)
+	links := connectByRelays(t, members)
+	links.setFault(3, link{delay: 150 * time.Millisecond}, allLinks)
 	early, late := members[:2], members[2]
 	member.StartAll(early)
-	if _, err := member.Connect(t, early...).Put(member.Within(t, member.Patience), "k", "v"); err != nil {
+	if _, err := member.Connect(t, early...).Put(member.Timeout(t, member.RequestTimeout), "k", "v"); err != nil {
 		t.Fatal(err)
 	}
 	late.Start()

@@ -21,14 +21,14 @@ type link struct {
 	rate int
 	// These are the fractions of packets that are dropped, duplicated and reordered. A relay carries byte
 	// streams, so it simulates a loss by delaying a chunk and everything after it.
-	lost, twice, late float64
+	dropRate, duplicateRate, reorderRate float64
 }
 
 const (
 	// retransmitDelay is how long a relay delays a lost chunk.
-	resent = 200 * time.Millisecond
+	retransmitDelay = 200 * time.Millisecond
 	// reorderDelay is the extra delay of a reordered packet.
-	lateness = 20 * time.Millisecond
+	reorderDelay = 20 * time.Millisecond
 )
 
 // latency returns a random one-way delay for this link.
@@ -44,31 +44,31 @@ func (l link) latency() time.Duration {
 // traffic does not use these links.
 type links struct {
 	// relayed maps each relayed connection to its connOrigin.
-	carried sync.Map
+	relayed sync.Map
 	mu      sync.Mutex
 	// byPair and changed are guarded by mu. changed is closed and replaced on every change.
-	ways    map[[2]int]link
+	byPair  map[[2]int]link
 	changed chan struct{}
 }
 
-func newLinks() *links { return &links{ways: map[[2]int]link{}, changed: make(chan struct{})} }
+func newLinks() *links { return &links{byPair: map[[2]int]link{}, changed: make(chan struct{})} }
 
 // between returns the current state of a link, and a channel that is closed on the next change.
 func (l *links) between(from, to int) (now link, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.ways[[2]int{from, to}], l.changed
+	return l.byPair[[2]int{from, to}], l.changed
 }
 
 // setFault applies a fault to the selected links between n members, and heals all other links.
-func (l *links) spoil(n int, bad link, which func(from, to int) bool) {
+func (l *links) setFault(n int, fault link, selected func(from, to int) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	clear(l.ways)
+	clear(l.byPair)
 	for from := range n {
 		for to := range n {
-			if from != to && which(from, to) {
-				l.ways[[2]int{from, to}] = bad
+			if from != to && selected(from, to) {
+				l.byPair[[2]int{from, to}] = fault
 			}
 		}
 	}
@@ -77,33 +77,33 @@ func (l *links) spoil(n int, bad link, which func(from, to int) bool) {
 }
 
 func (l *links) heal() {
-	l.spoil(0, link{}, nil)
+	l.setFault(0, link{}, nil)
 }
 
 // allLinks selects every link. It and the following functions are selectors for setFault.
 
-func all(int, int) bool { return true }
+func allLinks(int, int) bool { return true }
 
 // linksOf selects all links of a member, in both directions.
-func of(m int) func(from, to int) bool {
+func linksOf(m int) func(from, to int) bool {
 	return func(from, to int) bool { return from == m || to == m }
 }
 
 // linksFrom selects a member's outgoing links, and linksTo selects its incoming links.
-func mute(m int) func(from, to int) bool { return func(from, _ int) bool { return from == m } }
-func deaf(m int) func(from, to int) bool { return func(_, to int) bool { return to == m } }
+func linksFrom(m int) func(from, to int) bool { return func(from, _ int) bool { return from == m } }
+func linksTo(m int) func(from, to int) bool   { return func(_, to int) bool { return to == m } }
 
 // linksBetween selects both directions between two members.
-func apart(a, b int) func(from, to int) bool {
+func linksBetween(a, b int) func(from, to int) bool {
 	return func(from, to int) bool { return from == a && to == b || from == b && to == a }
 }
 
 // linksAcross selects the links between a set of members and all others.
-func parted(some map[int]bool) func(from, to int) bool {
+func linksAcross(some map[int]bool) func(from, to int) bool {
 	return func(from, to int) bool { return some[from] != some[to] }
 }
 
 // randomLinks selects each link with the given probability.
-func chance(share float64) func(from, to int) bool {
+func randomLinks(share float64) func(from, to int) bool {
 	return func(int, int) bool { return rand.Float64() < share }
 }

@@ -50,18 +50,18 @@ const (
 func TestOverload(t *testing.T) {
 	for i, engine := range member.Engines() { // Run sequentially, because the test measures performance.
 		t.Run(engine, func(t *testing.T) {
-			t.Run("members=1", func(t *testing.T) { overload(t, engine, 1) })
+			t.Run("members=1", func(t *testing.T) { testOverload(t, engine, 1) })
 			if i == 0 {
-				t.Run("members=3", func(t *testing.T) { overload(t, engine, 3) })
+				t.Run("members=3", func(t *testing.T) { testOverload(t, engine, 3) })
 			}
 		})
 	}
 }
 
-func overload(t *testing.T, engine string, n int) {
+func testOverload(t *testing.T, engine string, n int) {
 	members := member.NewCluster(t, engine, n, "--quota-backend-bytes=17179869184", "--snapshot-count=200")
 	for _, m := range members {
-		limitServer(t, m, engine)
+		limitMemory(t, m, engine)
 		m.Start()
 	}
 	for _, m := range members {
@@ -71,20 +71,20 @@ func overload(t *testing.T, engine string, n int) {
 		}
 	}
 	lead := member.Leader(t, members)
-	ctx := member.Within(t, 10*time.Minute)
+	ctx := member.Timeout(t, 10*time.Minute)
 	before, err := member.Connect(t, lead).Status(ctx, lead.ClientAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	calm := probe(ctx, t, members, *overloadFor)
-	idle := peakBytes(t, lead, "VmRSS")
+	calm := probeLatency(ctx, t, members, *overloadFor)
+	idle := procStatusBytes(t, lead, "VmRSS")
 	for range *overloadConns {
 		dialRaw(t, lead.ClientAddr)
 	}
-	perConn := (peakBytes(t, lead, "VmRSS") - idle) / int64(max(*overloadConns, 1))
+	perConn := (procStatusBytes(t, lead, "VmRSS") - idle) / int64(max(*overloadConns, 1))
 
 	f := startFlood(ctx, t, lead)
-	watchNothing(t, lead)
+	startStalledWatches(t, lead)
 	member.Eventually(t, 30*time.Second, func() error {
 		if f.acks.Load() < 4 {
 			return errors.New("no large put was acknowledged")
@@ -94,8 +94,8 @@ func overload(t *testing.T, engine string, n int) {
 	for range *overloadStalled {
 		dialRaw(t, lead.ClientAddr).call(t, pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("flood"), RangeEnd: []byte("flooe")}, true)
 	}
-	beyondLimits(ctx, t, lead)
-	busy := probe(ctx, t, members, *overloadFor)
+	checkLimitErrors(ctx, t, lead)
+	busy := probeLatency(ctx, t, members, *overloadFor)
 	f.end()
 
 	after, err := member.Connect(t, lead).Status(ctx, lead.ClientAddr)
@@ -112,7 +112,7 @@ func overload(t *testing.T, engine string, n int) {
 		t.Errorf("p99 of others is %s, that of calm %s", busy, calm)
 	}
 	for _, m := range members {
-		peak := peakBytes(t, m, "VmHWM")
+		peak := procStatusBytes(t, m, "VmHWM")
 		t.Logf("%s: peak RSS %d MiB of %d", m.Name, peak>>20, *overloadMiB)
 		if peak > *overloadMiB<<20 {
 			t.Errorf("%s took %d MiB", m.Name, peak>>20)
@@ -121,7 +121,7 @@ func overload(t *testing.T, engine string, n int) {
 }
 
 // limitMemory limits a member to -overload.mib.
-func limitServer(t *testing.T, m *member.Member, engine string) {
+func limitMemory(t *testing.T, m *member.Member, engine string) {
 	t.Helper()
 	c := config.Default()
 	c.StorageEngine, c.RocksDB = engine, rocksdb.DefaultOptions()
@@ -148,7 +148,7 @@ func limitServer(t *testing.T, m *member.Member, engine string) {
 }
 
 // procStatusBytes returns a size field from /proc/PID/status of a member's process.
-func peakBytes(t *testing.T, m *member.Member, field string) int64 {
+func procStatusBytes(t *testing.T, m *member.Member, field string) int64 {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", m.PID()))
 	if err != nil {
@@ -166,7 +166,7 @@ func peakBytes(t *testing.T, m *member.Member, field string) int64 {
 
 // probeLatency returns the p99 latency of small puts and reads. It uses one client per member and one more,
 // each with its own connection.
-func probe(ctx context.Context, t *testing.T, members []*member.Member, d time.Duration) time.Duration {
+func probeLatency(ctx context.Context, t *testing.T, members []*member.Member, d time.Duration) time.Duration {
 	t.Helper()
 	var mu sync.Mutex
 	var took []time.Duration
@@ -207,7 +207,7 @@ func p99Of(t *testing.T, took []time.Duration) time.Duration {
 }
 
 // startStalledWatches opens a stream with many watches, and never reads their events.
-func watchNothing(t *testing.T, m *member.Member) {
+func startStalledWatches(t *testing.T, m *member.Member) {
 	t.Helper()
 	c := dialRaw(t, m.ClientAddr)
 	create := func(i int) *pb.WatchRequest {
@@ -222,7 +222,7 @@ func watchNothing(t *testing.T, m *member.Member) {
 }
 
 // checkLimitErrors checks that requests that exceed a limit get etcd's errors.
-func beyondLimits(ctx context.Context, t *testing.T, m *member.Member) {
+func checkLimitErrors(ctx context.Context, t *testing.T, m *member.Member) {
 	t.Helper()
 	c := member.Connect(t, m)
 	if _, err := c.Put(ctx, "large", strings.Repeat("x", 1536<<10+1)); !errors.Is(err, rpctypes.ErrRequestTooLarge) {

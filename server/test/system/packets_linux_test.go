@@ -18,7 +18,7 @@ import (
 // packetNetwork forwards IP packets between members, each of which has its own network namespace. It can
 // therefore drop, delay, duplicate and reorder individual packets, which the kernel's TCP has to handle.
 // Clients use Unix sockets, which work across namespaces.
-type packets struct {
+type packetNetwork struct {
 	*links
 	// tunnels has each member's TUN device, by member index. It is the only route out of the namespace.
 	tunnels []*os.File
@@ -41,7 +41,7 @@ func connectByPackets(t *testing.T, members []*member.Member) *links {
 	if _, err := os.Stat("/dev/net/tun"); err != nil {
 		t.Skipf("no tunnels: %v", err)
 	}
-	p := &packets{links: newLinks()}
+	p := &packetNetwork{links: newLinks()}
 	sockets, err := os.MkdirTemp("", "metastore") // Unix socket paths must be short.
 	if err != nil {
 		t.Fatal(err)
@@ -55,18 +55,18 @@ func connectByPackets(t *testing.T, members []*member.Member) *links {
 		m.AdvertisedAddr = m.PeerAddr
 		t.Cleanup(m.Kill) // Kill the member before its namespace is deleted.
 	}
-	member.Introduce(members)
+	member.SetInitialCluster(members)
 	p.serve(t)
 	return p.links
 }
 
-func tunnelAddress(place int) string { return fmt.Sprintf("10.0.0.%d", place+1) }
+func tunnelAddress(index int) string { return fmt.Sprintf("10.0.0.%d", index+1) }
 
 // newTunnel creates a network namespace whose only route is a TUN device that this process reads.
-func newTunnel(t *testing.T, m *member.Member, place int) *os.File {
+func newTunnel(t *testing.T, m *member.Member, index int) *os.File {
 	t.Helper()
-	do(t, "ip", "netns", "add", m.Netns)
-	t.Cleanup(func() { do(t, "ip", "netns", "del", m.Netns) })
+	mustRun(t, "ip", "netns", "add", m.Netns)
+	t.Cleanup(func() { mustRun(t, "ip", "netns", "del", m.Netns) })
 	opened := make(chan any, 1)
 	go func() {
 		// The namespace is a property of the thread, which exits with this goroutine.
@@ -84,10 +84,10 @@ func newTunnel(t *testing.T, m *member.Member, place int) *os.File {
 	}
 	for _, args := range [][]string{
 		{"link", "set", "lo", "up"},
-		{"address", "add", tunnelAddress(place) + "/24", "dev", "peers"},
+		{"address", "add", tunnelAddress(index) + "/24", "dev", "peers"},
 		{"link", "set", "peers", "mtu", fmt.Sprint(packetBytes), "up"},
 	} {
-		do(t, append([]string{"ip", "-n", m.Netns}, args...)...)
+		mustRun(t, append([]string{"ip", "-n", m.Netns}, args...)...)
 	}
 	return f
 }
@@ -118,7 +118,7 @@ func openTunnel(netns string) (*os.File, error) {
 }
 
 // serve forwards packets until the test ends.
-func (p *packets) serve(t *testing.T) {
+func (p *packetNetwork) serve(t *testing.T) {
 	var running sync.WaitGroup
 	for from, tunnel := range p.tunnels {
 		running.Go(func() {
@@ -128,7 +128,7 @@ func (p *packets) serve(t *testing.T) {
 				if err != nil {
 					return // The test has ended.
 				}
-				p.carry(from, b[:n])
+				p.forward(from, b[:n])
 			}
 		})
 	}
@@ -141,7 +141,7 @@ func (p *packets) serve(t *testing.T) {
 }
 
 // forward forwards one packet, subject to the faults of its link.
-func (p *packets) carry(from int, b []byte) {
+func (p *packetNetwork) forward(from int, b []byte) {
 	if len(b) < 20 || b[0]>>4 != 4 {
 		return // not IPv4
 	}
@@ -150,19 +150,19 @@ func (p *packets) carry(from int, b []byte) {
 		return
 	}
 	l, _ := p.between(from, to)
-	if l.cut || rand.Float64() < l.lost {
+	if l.cut || rand.Float64() < l.dropRate {
 		return
 	}
 	p.deliver(to, b, l)
-	if rand.Float64() < l.twice {
+	if rand.Float64() < l.duplicateRate {
 		p.deliver(to, b, l)
 	}
 }
 
-func (p *packets) deliver(to int, b []byte, l link) {
+func (p *packetNetwork) deliver(to int, b []byte, l link) {
 	d := l.latency()
-	if rand.Float64() < l.late {
-		d += lateness
+	if rand.Float64() < l.reorderRate {
+		d += reorderDelay
 	}
 	// If the kernel rejects a packet, it is simply lost.
 	if d == 0 {

@@ -10,7 +10,7 @@ import (
 )
 
 // faultyCluster is a cluster with injectable network faults, and with clients on each member.
-type troubled struct {
+type faultyCluster struct {
 	*testing.T
 	members []*member.Member
 	links   *links
@@ -19,18 +19,18 @@ type troubled struct {
 
 // eachNetwork runs a test once over TCP relays, which need no privileges, and once over a packet network,
 // which needs root.
-func eachNetwork(t *testing.T, n int, flags []string, test func(c *troubled)) {
-	networks := map[string]func(*testing.T, []*member.Member) *links{"relays": throughRelays, "packets": connectByPackets}
+func eachNetwork(t *testing.T, n int, flags []string, test func(c *faultyCluster)) {
+	networks := map[string]func(*testing.T, []*member.Member) *links{"relays": connectByRelays, "packets": connectByPackets}
 	for _, name := range []string{"relays", "packets"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // These tests mostly wait.
-			c := &troubled{T: t, members: member.NewCluster(t, member.Engines()[0], n, flags...)}
+			c := &faultyCluster{T: t, members: member.NewCluster(t, member.Engines()[0], n, flags...)}
 			c.links = networks[name](t, c.members)
 			member.StartAll(c.members)
-			c.h = startHistoryAtEach(t, 2, c.members...)
+			c.h = startHistoryPerMember(t, 2, c.members...)
 			// After this timeout, a client continues with reads, even on a partitioned member.
-			c.h.patience.Store(int64(time.Second))
-			c.h.progressAt(5, c.members...)
+			c.h.timeoutNanos.Store(int64(time.Second))
+			c.h.awaitProgressAt(5, c.members...)
 			test(c)
 			c.h.verify(c.members...)
 			member.CheckHashes(t, c.members)
@@ -38,33 +38,33 @@ func eachNetwork(t *testing.T, n int, flags []string, test func(c *troubled)) {
 	}
 }
 
-func (c *troubled) spoil(bad link, which func(from, to int) bool) {
-	c.links.spoil(len(c.members), bad, which)
+func (c *faultyCluster) setFault(fault link, selected func(from, to int) bool) {
+	c.links.setFault(len(c.members), fault, selected)
 }
 
-func (c *troubled) place(m *member.Member) int { return slices.Index(c.members, m) }
+func (c *faultyCluster) indexOf(m *member.Member) int { return slices.Index(c.members, m) }
 
 // heal restores all links, and waits until every member serves its clients.
-func (c *troubled) heal(after string) {
+func (c *faultyCluster) heal(after string) {
 	c.Helper()
 	c.links.heal()
 	began := time.Now()
-	c.h.next()
-	c.h.progressAt(10, c.members...)
+	c.h.nextRound()
+	c.h.awaitProgressAt(10, c.members...)
 	c.Logf("%s: every member answers %s after the end", after, time.Since(began).Round(time.Millisecond))
 }
 
 // checkUnavailable checks that members serve no requests while the rest continue.
-func (c *troubled) silent(members, rest []*member.Member) {
+func (c *faultyCluster) checkUnavailable(members, rest []*member.Member) {
 	c.Helper()
 	var before []int64
 	for _, m := range members {
-		before = append(before, c.h.doors[m].answered.Load())
+		before = append(before, c.h.endpoints[m].responses.Load())
 	}
-	c.h.next()
-	c.h.progressAt(20, rest...)
+	c.h.nextRound()
+	c.h.awaitProgressAt(20, rest...)
 	for i, m := range members {
-		if n := c.h.doors[m].answered.Load() - before[i]; n > 0 {
+		if n := c.h.endpoints[m].responses.Load() - before[i]; n > 0 {
 			c.Errorf("%s is cut off from a majority and answered %d calls", m.Name, n)
 		}
 	}
@@ -77,57 +77,57 @@ var cut = link{cut: true}
 
 // isolateLeader checks that a partitioned leader serves no requests, and that the other members continue
 // without it.
-func (c *troubled) isolateLeader() {
+func (c *faultyCluster) isolateLeader() {
 	old := member.Leader(c.T, c.members)
 	rest := member.Others(c.members, old)
-	c.spoil(cut, of(c.place(old)))
+	c.setFault(cut, linksOf(c.indexOf(old)))
 	member.Leader(c.T, rest)
-	c.silent([]*member.Member{old}, rest)
+	c.checkUnavailable([]*member.Member{old}, rest)
 	c.heal("leader isolated")
 }
 
 // halfIsolateLeader checks that a leader is replaced when it cannot send, or cannot receive.
-func (c *troubled) halfIsolateLeader() {
-	for name, half := range map[string]func(int) func(int, int) bool{"leader mute": mute, "leader deaf": deaf} {
+func (c *faultyCluster) halfIsolateLeader() {
+	for name, half := range map[string]func(int) func(int, int) bool{"leader mute": linksFrom, "leader deaf": linksTo} {
 		old := member.Leader(c.T, c.members)
 		rest := member.Others(c.members, old)
-		c.spoil(cut, half(c.place(old)))
+		c.setFault(cut, half(c.indexOf(old)))
 		member.Leader(c.T, rest)
-		c.h.next()
-		c.h.progressAt(20, rest...)
+		c.h.nextRound()
+		c.h.awaitProgressAt(20, rest...)
 		c.heal(name)
 	}
 }
 
 // cutOnePair partitions the leader from one follower, and checks that the third member keeps serving its
 // clients.
-func (c *troubled) cutOnePair() {
+func (c *faultyCluster) cutOnePair() {
 	old := member.Leader(c.T, c.members)
 	rest := member.Others(c.members, old)
-	c.spoil(cut, apart(c.place(old), c.place(rest[0])))
-	c.h.progressAt(20, rest[1:]...)
+	c.setFault(cut, linksBetween(c.indexOf(old), c.indexOf(rest[0])))
+	c.h.awaitProgressAt(20, rest[1:]...)
 	c.heal("leader and one follower apart")
 }
 
 // cutAtRandom cuts changing sets of random links. The cluster does not have to be available meanwhile.
-func (c *troubled) cutAtRandom() {
+func (c *faultyCluster) cutAtRandom() {
 	for range 4 {
-		c.spoil(cut, chance(0.4))
+		c.setFault(cut, randomLinks(0.4))
 		c.hold(300*time.Millisecond + rand.N(700*time.Millisecond))
-		c.h.next()
+		c.h.nextRound()
 	}
 	c.heal("random links cut")
 }
 
 // flap repeatedly breaks and restores all links of a member, with resets and with dropped traffic.
-func (c *troubled) flap() {
+func (c *faultyCluster) flap() {
 	m := member.Leader(c.T, c.members)
 	for i := range 10 {
-		bad := link{reset: true}
+		fault := link{reset: true}
 		if i%4 == 0 {
-			bad = cut
+			fault = cut
 		}
-		c.spoil(bad, of(c.place(m)))
+		c.setFault(fault, linksOf(c.indexOf(m)))
 		c.hold(50*time.Millisecond + rand.N(200*time.Millisecond))
 		c.links.heal()
 		c.hold(rand.N(200 * time.Millisecond))
@@ -136,12 +136,12 @@ func (c *troubled) flap() {
 }
 
 // hold lets a fault last for d. It is for faults that have no condition to wait for.
-func (c *troubled) hold(d time.Duration) { time.Sleep(d) }
+func (c *faultyCluster) hold(d time.Duration) { time.Sleep(d) }
 
 // A three-member cluster stays linearizable under every kind of partition, with clients on all members.
 func TestFaultsPartition(t *testing.T) {
 	t.Parallel()
-	eachNetwork(t, 3, faultFlags, func(c *troubled) {
+	eachNetwork(t, 3, faultFlags, func(c *faultyCluster) {
 		for range partitionRounds() {
 			c.isolateLeader()
 			c.halfIsolateLeader()
@@ -155,15 +155,15 @@ func TestFaultsPartition(t *testing.T) {
 // Five members are split into a majority, and a minority that includes the leader.
 func TestFaultsSplit(t *testing.T) {
 	t.Parallel()
-	eachNetwork(t, 5, faultFlags, func(c *troubled) {
+	eachNetwork(t, 5, faultFlags, func(c *faultyCluster) {
 		for range partitionRounds() {
 			old := member.Leader(c.T, c.members)
 			rest := member.Others(c.members, old)
 			rand.Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
 			few, many := []*member.Member{old, rest[0]}, rest[1:]
-			c.spoil(cut, parted(map[int]bool{c.place(few[0]): true, c.place(few[1]): true}))
+			c.setFault(cut, linksAcross(map[int]bool{c.indexOf(few[0]): true, c.indexOf(few[1]): true}))
 			member.Leader(c.T, many)
-			c.silent(few, many)
+			c.checkUnavailable(few, many)
 			c.heal("two of five parted")
 			c.isolateLeader()
 			c.cutAtRandom()
@@ -175,16 +175,16 @@ func TestFaultsSplit(t *testing.T) {
 func TestFaultsSlowNetwork(t *testing.T) {
 	t.Parallel()
 	flags := append(slices.Clone(faultFlags[:3]), "--heartbeat-interval=200", "--election-timeout=2000")
-	eachNetwork(t, 3, flags, func(c *troubled) {
-		c.h.patience.Store(int64(10 * time.Second))
-		c.h.pace(c.members...)
-		bad := link{delay: 100 * time.Millisecond, jitter: 20 * time.Millisecond, lost: 0.02, twice: 0.02, late: 0.1}
-		c.spoil(bad, all)
+	eachNetwork(t, 3, flags, func(c *faultyCluster) {
+		c.h.timeoutNanos.Store(int64(10 * time.Second))
+		c.h.latencySummary(c.members...)
+		fault := link{delay: 100 * time.Millisecond, jitter: 20 * time.Millisecond, dropRate: 0.02, duplicateRate: 0.02, reorderRate: 0.1}
+		c.setFault(fault, allLinks)
 		for range partitionRounds() {
-			c.h.progressAt(8, c.members...)
-			c.h.next()
+			c.h.awaitProgressAt(8, c.members...)
+			c.h.nextRound()
 		}
-		c.Logf("100 to 120 ms apart, 2%% lost: %s", c.h.pace(c.members...))
+		c.Logf("100 to 120 ms apart, 2%% lost: %s", c.h.latencySummary(c.members...))
 		c.heal("slow network")
 	})
 }

@@ -18,43 +18,43 @@ import (
 // identify the calling member.
 type relay struct {
 	*links
-	place  int
-	target string
-	known  *directory
+	index   int
+	target  string
+	indexes *memberIndexes
 }
 
 // memberIndexes maps the member IDs in request headers to member indexes.
-type directory struct {
+type memberIndexes struct {
 	mu sync.Mutex
 	// byID is guarded by mu.
-	places map[string]int
+	byID map[string]int
 }
 
 // lookup returns the index of the member with the given ID, or -1 if no member has connected to it yet.
-func (d *directory) place(id string) int {
+func (d *memberIndexes) lookup(id string) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if p, ok := d.places[id]; ok {
+	if p, ok := d.byID[id]; ok {
 		return p
 	}
 	return -1
 }
 
-func (d *directory) note(id string, place int) {
+func (d *memberIndexes) record(id string, index int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.places[id] = place
+	d.byID[id] = index
 }
 
 // connectByRelays routes the peer traffic of a new cluster through relays. It needs no privileges.
-func throughRelays(t *testing.T, members []*member.Member) *links {
+func connectByRelays(t *testing.T, members []*member.Member) *links {
 	t.Helper()
-	l, known := newLinks(), &directory{places: map[string]int{}}
+	l, known := newLinks(), &memberIndexes{byID: map[string]int{}}
 	for i, m := range members {
-		r := &relay{links: l, place: i, target: m.PeerAddr, known: known}
+		r := &relay{links: l, index: i, target: m.PeerAddr, indexes: known}
 		m.AdvertisedAddr = r.serve(t)
 	}
-	member.Introduce(members)
+	member.SetInitialCluster(members)
 	return l
 }
 
@@ -74,7 +74,7 @@ func (r *relay) serve(t *testing.T) (address string) {
 				return // The test has ended.
 			}
 			open.Store(c, nil)
-			running.Go(func() { r.carry(c, &open) })
+			running.Go(func() { r.handle(c, &open) })
 		}
 	})
 	t.Cleanup(func() {
@@ -90,9 +90,9 @@ func (r *relay) serve(t *testing.T) (address string) {
 }
 
 // handle relays one connection.
-func (r *relay) carry(in net.Conn, open *sync.Map) {
+func (r *relay) handle(in net.Conn, open *sync.Map) {
 	defer func() { _ = in.Close(); open.Delete(in) }()
-	first, err := readHead(in)
+	first, err := readHeaders(in)
 	if err != nil {
 		return
 	}
@@ -102,37 +102,37 @@ func (r *relay) carry(in net.Conn, open *sync.Map) {
 	}
 	open.Store(out, nil)
 	defer func() { _ = out.Close(); open.Delete(out) }()
-	if to := headValue(first, "X-Metastore-To"); to != "" {
-		r.known.note(to, r.place)
+	if to := headerValue(first, "X-Metastore-To"); to != "" {
+		r.indexes.record(to, r.index)
 	}
-	from := headValue(first, "X-Metastore-From")
+	from := headerValue(first, "X-Metastore-From")
 	for _, c := range []net.Conn{in, out} {
-		r.carried.Store(c, speaker{r, from})
-		defer r.carried.Delete(c)
+		r.relayed.Store(c, connOrigin{r, from})
+		defer r.relayed.Delete(c)
 	}
 	var both sync.WaitGroup
 	there := func() (link, <-chan struct{}) {
-		l, changed := r.between(r.known.place(from), r.place)
+		l, changed := r.between(r.indexes.lookup(from), r.index)
 		l.reset = l.reset || l.refused
 		return l, changed
 	}
-	back := func() (link, <-chan struct{}) { return r.between(r.place, r.known.place(from)) }
+	back := func() (link, <-chan struct{}) { return r.between(r.index, r.indexes.lookup(from)) }
 	both.Go(func() { pump(io.MultiReader(bytes.NewReader(first), in), in, out, there) })
 	both.Go(func() { pump(out, out, in, back) })
 	both.Wait()
 }
 
 // connOrigin is the ID of the member that dialed a connection, and the relay that carries the connection.
-type speaker struct {
+type connOrigin struct {
 	*relay
 	id string
 }
 
 // closeConnections closes all connections from and to a member, as the restart of a sidecar proxy would. The
 // members may reconnect immediately.
-func (l *links) endConnections(place int) {
-	l.carried.Range(func(c, by any) bool {
-		if s := by.(speaker); s.place == place || s.known.place(s.id) == place {
+func (l *links) closeConnections(index int) {
+	l.relayed.Range(func(c, by any) bool {
+		if s := by.(connOrigin); s.index == index || s.indexes.lookup(s.id) == index {
 			_ = c.(net.Conn).Close()
 		}
 		return true
@@ -140,21 +140,21 @@ func (l *links) endConnections(place int) {
 }
 
 // readHeaders reads at least to the end of a request's headers.
-func readHead(c net.Conn) ([]byte, error) {
+func readHeaders(c net.Conn) ([]byte, error) {
 	var head []byte
-	for chunk := make([]byte, 4096); !bytes.Contains(head, []byte("\r\n\r\n")); {
-		n, err := c.Read(chunk)
+	for buf := make([]byte, 4096); !bytes.Contains(head, []byte("\r\n\r\n")); {
+		n, err := c.Read(buf)
 		if err != nil {
 			return nil, err
 		}
-		if head = append(head, chunk[:n]...); len(head) > 64<<10 {
+		if head = append(head, buf[:n]...); len(head) > 64<<10 {
 			return nil, errors.New("no head of a request")
 		}
 	}
 	return head, nil
 }
 
-func headValue(head []byte, name string) string {
+func headerValue(head []byte, name string) string {
 	for line := range strings.SplitSeq(string(head), "\r\n") {
 		if key, value, ok := strings.Cut(line, ": "); ok && strings.EqualFold(key, name) {
 			return value
@@ -164,27 +164,27 @@ func headValue(head []byte, name string) string {
 }
 
 // chunk is the data from one read, and the earliest time at which it may be delivered.
-type piece struct {
-	b   []byte
-	due time.Time
+type chunk struct {
+	b         []byte
+	deliverAt time.Time
 }
 
 // pump copies one direction of a connection, in order. Data that was sent before the sender closed the
 // connection is still delivered.
-func pump(r io.Reader, from, to net.Conn, way func() (link, <-chan struct{})) {
-	pieces := make(chan piece, 64)
+func pump(r io.Reader, from, to net.Conn, currentLink func() (link, <-chan struct{})) {
+	pieces := make(chan chunk, 64)
 	go func() {
 		defer close(pieces)
 		for {
 			b := make([]byte, 32<<10)
 			n, err := r.Read(b)
 			if n > 0 {
-				l, _ := way()
+				l, _ := currentLink()
 				d := l.latency()
-				if l.lost > 0 && chance(l.lost)(0, 0) {
-					d += resent
+				if l.dropRate > 0 && randomLinks(l.dropRate)(0, 0) {
+					d += retransmitDelay
 				}
-				pieces <- piece{b[:n], time.Now().Add(d)}
+				pieces <- chunk{b[:n], time.Now().Add(d)}
 			}
 			if err != nil {
 				return
@@ -192,8 +192,8 @@ func pump(r io.Reader, from, to net.Conn, way func() (link, <-chan struct{})) {
 		}
 	}()
 	for p := range pieces {
-		time.Sleep(time.Until(p.due)) // Simulate the link's latency.
-		if !pass(to, p.b, way) {
+		time.Sleep(time.Until(p.deliverAt)) // Simulate the link's latency.
+		if !deliverChunk(to, p.b, currentLink) {
 			_, _ = from.Close(), to.Close() // Either may already be closed.
 			break
 		}
@@ -207,15 +207,15 @@ func pump(r io.Reader, from, to net.Conn, way func() (link, <-chan struct{})) {
 
 // deliverChunk writes a chunk as soon as the link is not cut. It returns false if the link is reset or the
 // write fails.
-func pass(to net.Conn, b []byte, way func() (link, <-chan struct{})) bool {
+func deliverChunk(to net.Conn, b []byte, currentLink func() (link, <-chan struct{})) bool {
 	for {
-		l, changed := way()
+		l, changed := currentLink()
 		if l.reset {
 			return false
 		}
 		if !l.cut {
 			_, err := to.Write(b)
-			l.carry(len(b), changed)
+			l.throttle(len(b), changed)
 			return err == nil
 		}
 		<-changed
@@ -223,7 +223,7 @@ func pass(to net.Conn, b []byte, way func() (link, <-chan struct{})) bool {
 }
 
 // throttle waits for as long as sizeBytes takes at the link's rate, or until the link changes.
-func (l link) carry(sizeBytes int, changed <-chan struct{}) {
+func (l link) throttle(sizeBytes int, changed <-chan struct{}) {
 	if l.rate == 0 {
 		return
 	}
@@ -237,11 +237,11 @@ func (l link) carry(sizeBytes int, changed <-chan struct{}) {
 // resets connections.
 func TestRelay(t *testing.T) {
 	l := newLinks()
-	a, b := relayed(t, l)
-	l.spoil(2, link{cut: true}, deaf(1))
-	says(t, a, "cut")
-	says(t, b, "answer")
-	hears(t, a, "answer")
+	a, b := relayedConns(t, l)
+	l.setFault(2, link{cut: true}, linksTo(1))
+	mustWrite(t, a, "cut")
+	mustWrite(t, b, "answer")
+	mustRead(t, a, "answer")
 	var any [1]byte
 	if err := b.SetReadDeadline(time.Now().Add(50 * time.Millisecond)); err != nil {
 		t.Fatal(err)
@@ -250,18 +250,18 @@ func TestRelay(t *testing.T) {
 		t.Errorf("%q came through a cut, %v", any, err)
 	}
 	l.heal()
-	hears(t, b, "cut")
-	l.spoil(2, link{delay: 100 * time.Millisecond}, all)
+	mustRead(t, b, "cut")
+	l.setFault(2, link{delay: 100 * time.Millisecond}, allLinks)
 	began := time.Now()
-	says(t, a, "late")
-	hears(t, b, "late")
+	mustWrite(t, a, "late")
+	mustRead(t, b, "late")
 	if took := time.Since(began); took < 100*time.Millisecond {
 		t.Errorf("what was to take 100 ms came after %s", took)
 	}
-	l.spoil(2, link{reset: true}, all)
-	says(t, a, "lost")
+	l.setFault(2, link{reset: true}, allLinks)
+	mustWrite(t, a, "lost")
 	for name, c := range map[string]net.Conn{"speaker": a, "hearer": b} {
-		if err := c.SetReadDeadline(time.Now().Add(member.Patience)); err != nil {
+		if err := c.SetReadDeadline(time.Now().Add(member.RequestTimeout)); err != nil {
 			t.Fatal(err)
 		}
 		if n, err := c.Read(any[:]); n > 0 || errors.Is(err, os.ErrDeadlineExceeded) {
@@ -271,38 +271,38 @@ func TestRelay(t *testing.T) {
 }
 
 // relayedConns returns both ends of a connection from member 0 to member 1 through a relay.
-func relayed(t *testing.T, l *links) (a, b net.Conn) {
+func relayedConns(t *testing.T, l *links) (a, b net.Conn) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	r := &relay{links: l, place: 1, target: ln.Addr().String(), known: &directory{places: map[string]int{"a": 0}}}
+	r := &relay{links: l, index: 1, target: ln.Addr().String(), indexes: &memberIndexes{byID: map[string]int{"a": 0}}}
 	if a, err = net.Dial("tcp", r.serve(t)); err != nil {
 		t.Fatal(err)
 	}
 	head := "POST / HTTP/1.1\r\nX-Metastore-From: a\r\n\r\n"
-	says(t, a, head)
+	mustWrite(t, a, head)
 	if b, err = ln.Accept(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _, _ = a.Close(), b.Close() })
-	hears(t, b, head)
+	mustRead(t, b, head)
 	return a, b
 }
 
-func says(t *testing.T, c net.Conn, what string) {
+func mustWrite(t *testing.T, c net.Conn, what string) {
 	t.Helper()
 	if _, err := c.Write([]byte(what)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func hears(t *testing.T, c net.Conn, what string) {
+func mustRead(t *testing.T, c net.Conn, what string) {
 	t.Helper()
 	b := make([]byte, len(what))
-	if err := c.SetReadDeadline(time.Now().Add(member.Patience)); err != nil {
+	if err := c.SetReadDeadline(time.Now().Add(member.RequestTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	if n, err := io.ReadFull(c, b); err != nil || string(b) != what {

@@ -18,7 +18,7 @@ import (
 // A restarted member may have much of its Raft log left to apply. Until it has, it must not report from its
 // stale state which members have ever started. Otherwise, a member that has lost its data would be admitted
 // as a new one.
-func TestNoMembersFromThePast(t *testing.T) {
+func TestNoStaleMemberListAfterRestart(t *testing.T) {
 	t.Parallel()
 	members := member.NewCluster(t, member.Engines()[0], 2, "--snapshot-count=1000000000")
 	member.StartAll(members)
@@ -31,7 +31,7 @@ func TestNoMembersFromThePast(t *testing.T) {
 				for k := range 100 {
 					puts = append(puts, clientv3.OpPut(fmt.Sprintf("%d/%d/%d", i, n, k), strings.Repeat("x", 50)))
 				}
-				if _, err := c.Txn(member.Within(t, member.Patience)).Then(puts...).Commit(); err != nil {
+				if _, err := c.Txn(member.Timeout(t, member.RequestTimeout)).Then(puts...).Commit(); err != nil {
 					t.Error(err)
 					return
 				}
@@ -43,7 +43,7 @@ func TestNoMembersFromThePast(t *testing.T) {
 		m.Kill()
 	}
 	members[0].Start()
-	member.Eventually(t, member.StartPatience, func() error {
+	member.Eventually(t, member.StartTimeout, func() error {
 		client := http.Client{Timeout: 3 * time.Second}
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+members[0].PeerAddr+peer.PathMembers, nil)
 		if err != nil {

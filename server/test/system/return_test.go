@@ -17,7 +17,7 @@ import (
 
 // After a member is killed and restarted, not even its first response has a lower revision than it had
 // returned before.
-func TestNoAnswersFromThePast(t *testing.T) {
+func TestNoStaleRevisionAfterRestart(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{1, 3} {
 		member.EachEngine(t, func(t *testing.T, engine string) {
@@ -25,13 +25,13 @@ func TestNoAnswersFromThePast(t *testing.T) {
 			for round := range 4 {
 				m := members[round%size]
 				c := member.Connect(t, m)
-				var told int64
+				var ackedRev int64
 				for i := range 100 {
-					r, err := c.Put(member.Within(t, 10*time.Second), "k", fmt.Sprint(i))
+					r, err := c.Put(member.Timeout(t, 10*time.Second), "k", fmt.Sprint(i))
 					if err != nil {
 						t.Fatal(err)
 					}
-					told = r.Header.Revision
+					ackedRev = r.Header.Revision
 				}
 				m.Kill()
 				m.Start()
@@ -52,9 +52,9 @@ func TestNoAnswersFromThePast(t *testing.T) {
 					},
 				} {
 					member.Eventually(t, 30*time.Second, func() error {
-						got, err := revision(member.Within(t, time.Second))
-						if err == nil && got < told {
-							t.Fatalf("%s after a kill is of revision %d, and %d was acknowledged before", name, got, told)
+						got, err := revision(member.Timeout(t, time.Second))
+						if err == nil && got < ackedRev {
+							t.Fatalf("%s after a kill is of revision %d, and %d was acknowledged before", name, got, ackedRev)
 						}
 						return err
 					})
@@ -66,30 +66,30 @@ func TestNoAnswersFromThePast(t *testing.T) {
 
 // A member that was down while a new member joined and became the leader serves its clients again, although
 // its own state does not include the leader.
-func TestReturnToANewLeader(t *testing.T) {
+func TestRestartWithUnknownLeader(t *testing.T) {
 	t.Parallel()
 	members := member.NewCluster(t, member.Engines()[0], 3, "--strict-reconfig-check=false")
 	member.StartAll(members)
 	stays, goes, away := members[0], members[1], members[2]
 	away.Kill()
 	c := member.Connect(t, stays)
-	comes := member.Joiner(t, "comes", member.Engines()[0], members[:2])
+	comes := member.NewJoiner(t, "comes", member.Engines()[0], members[:2])
 	id := member.AddLearner(t, c, comes)
 	comes.Start()
 	member.Promote(t, c, id)
-	if _, err := c.MemberRemove(member.Within(t, 20*time.Second), member.ID(t, goes)); err != nil {
+	if _, err := c.MemberRemove(member.Timeout(t, 20*time.Second), member.ID(t, goes)); err != nil {
 		t.Fatal(err)
 	}
 	goes.Kill()
 	voters := []*member.Member{stays, comes}
 	if leader := member.Leader(t, voters); leader != comes {
-		if _, err := member.Connect(t, leader).MoveLeader(member.Within(t, 10*time.Second), id); err != nil {
+		if _, err := member.Connect(t, leader).MoveLeader(member.Timeout(t, 10*time.Second), id); err != nil {
 			t.Fatal(err)
 		}
 	}
 	away.Start()
 	away.WaitServing()
-	if _, err := member.Connect(t, away).Put(member.Within(t, 5*time.Second), "k", "v"); err != nil {
+	if _, err := member.Connect(t, away).Put(member.Timeout(t, 5*time.Second), "k", "v"); err != nil {
 		t.Errorf("a put through the member that is back: %v", err)
 	}
 	member.CheckHashes(t, append(voters, away))
@@ -97,14 +97,14 @@ func TestReturnToANewLeader(t *testing.T) {
 
 // Members that return under a heavy write load need one snapshot each, although far more is written during
 // the transfer than the Raft log normally retains for followers on a volume of that size.
-func TestReturnWhileOthersWrite(t *testing.T) {
+func TestCatchUpUnderWriteLoad(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		const size, megabytes, slow = 5, 256, 128 << 10
 		catchUpBytes := megabytes << 20 / 32
 		members := member.NewCluster(t, engine, size, "--election-timeout=5000") // A new leader would send another snapshot.
-		links := throughRelays(t, members)
-		onVolumes(t, members, megabytes)
+		links := connectByRelays(t, members)
+		attachVolumes(t, members, megabytes)
 		member.StartAll(members)
 		leader := member.Leader(t, members)
 		others := member.Others(members, leader)
@@ -113,19 +113,19 @@ func TestReturnWhileOthersWrite(t *testing.T) {
 		for _, m := range away {
 			m.Kill()
 		}
-		writeMuch(t, c, 3*catchUpBytes) // The peers truncate the entries that the stopped members need.
-		links.spoil(size, link{rate: slow}, func(_, to int) bool { return slices.Contains(away, members[to]) })
+		writeBytes(t, c, 3*catchUpBytes) // The peers truncate the entries that the stopped members need.
+		links.setFault(size, link{rate: slow}, func(_, to int) bool { return slices.Contains(away, members[to]) })
 		for _, m := range away {
 			m.Start()
 		}
 		received := func(m *member.Member) int { return strings.Count(m.Output.String(), "snapshot received") }
-		member.Eventually(t, member.StartPatience, func() error {
+		member.Eventually(t, member.StartTimeout, func() error {
 			if n := strings.Count(leader.Output.String(), "sending snapshot"); n < len(away) {
 				return fmt.Errorf("%d snapshots are on their way", n)
 			}
 			return nil
 		})
-		writeMuch(t, c, 3*catchUpBytes)
+		writeBytes(t, c, 3*catchUpBytes)
 		for _, m := range away {
 			if received(m) > 0 {
 				t.Fatal("a snapshot was there before the writes ended: this test shows nothing")
@@ -134,7 +134,7 @@ func TestReturnWhileOthersWrite(t *testing.T) {
 		links.heal()
 		for _, m := range away {
 			back := member.Connect(t, m)
-			member.Eventually(t, 2*member.StartPatience, func() error { return answers(back) })
+			member.Eventually(t, 2*member.StartTimeout, func() error { return linearizableRead(back) })
 			if n := received(m); n != 1 {
 				t.Errorf("member %s needed %d snapshots", m.Name, n)
 			}
@@ -144,7 +144,7 @@ func TestReturnWhileOthersWrite(t *testing.T) {
 }
 
 // writeBytes puts a total of sizeBytes from several concurrent clients.
-func writeMuch(t *testing.T, c *clientv3.Client, sizeBytes int) {
+func writeBytes(t *testing.T, c *clientv3.Client, sizeBytes int) {
 	t.Helper()
 	const clients, valueBytes, keys = 8, 64 << 10, 16
 	var writing sync.WaitGroup
@@ -153,7 +153,7 @@ func writeMuch(t *testing.T, c *clientv3.Client, sizeBytes int) {
 			r, value := rand.NewChaCha8([32]byte{byte(i)}), make([]byte, valueBytes)
 			for n := range sizeBytes / clients / valueBytes {
 				_, _ = r.Read(value) // Read never fails. Random values are incompressible.
-				if _, err := c.Put(member.Within(t, member.Patience), fmt.Sprintf("much/%d/%d", i, n%keys), string(value)); err != nil {
+				if _, err := c.Put(member.Timeout(t, member.RequestTimeout), fmt.Sprintf("much/%d/%d", i, n%keys), string(value)); err != nil {
 					t.Errorf("put %d of client %d: %v", n, i, err)
 					return
 				}

@@ -14,7 +14,7 @@ import (
 // blocked on the volume cannot even be killed.
 func (v *volume) freeze() {
 	v.t.Helper()
-	do(v.t, "fsfreeze", "--freeze", v.mount)
+	mustRun(v.t, "fsfreeze", "--freeze", v.mount)
 	v.frozen = true
 }
 
@@ -22,18 +22,18 @@ func (v *volume) thaw() {
 	v.t.Helper()
 	if v.frozen {
 		v.frozen = false
-		do(v.t, "fsfreeze", "--unfreeze", v.mount)
+		mustRun(v.t, "fsfreeze", "--unfreeze", v.mount)
 	}
 }
 
 // The tests slow a disk down in two ways: with one stall that is longer than an election timeout, and with
 // repeated short stalls.
 const (
-	still = time.Second
-	stuck = 150 * time.Millisecond
-	free  = 50 * time.Millisecond
+	longStall  = time.Second
+	shortStall = 150 * time.Millisecond
+	stallGap   = 50 * time.Millisecond
 	// shortStalls is the number of short stalls.
-	fits = 5
+	shortStalls = 5
 )
 
 // A stalled or slow disk affects only its own member. If that member is the leader, another one soon takes
@@ -44,15 +44,15 @@ func TestFaultsSlowDisk(t *testing.T) {
 	needRoot(t, "fsfreeze")
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		members := member.NewCluster(t, engine, 3, faultFlags...)
-		volumes := onVolumes(t, members, 256)
+		volumes := attachVolumes(t, members, 256)
 		for _, v := range volumes {
 			t.Cleanup(v.thaw) // Thaw before the members are killed.
 		}
 		member.StartAll(members)
-		h := startHistoryAtEach(t, 2, members...)
-		h.patience.Store(int64(2 * time.Second))
-		h.progressAt(20, members...)
-		t.Logf("%s: %s with good disks", engine, h.pace(members...))
+		h := startHistoryPerMember(t, 2, members...)
+		h.timeoutNanos.Store(int64(2 * time.Second))
+		h.awaitProgressAt(20, members...)
+		t.Logf("%s: %s with good disks", engine, h.latencySummary(members...))
 		for _, who := range []string{"a follower", "the leader"} {
 			for range max(1, *faultCycles/50) {
 				m := member.Leader(t, members)
@@ -100,54 +100,54 @@ func testSlowDisk(t *testing.T, h *history, members []*member.Member, m *member.
 	t.Logf("%s is %s", m.Name, who)
 	next := member.Leader(t, rest)
 	t.Logf("%s leads after %s", next.Name, time.Since(began).Round(time.Millisecond))
-	time.Sleep(still)
-	h.progressAt(50, rest...)
+	time.Sleep(longStall)
+	h.awaitProgressAt(50, rest...)
 	t.Logf("the disk of %s stands still for %s: elsewhere %s, at it %s; then %s leads",
-		m.Name, time.Since(began).Round(time.Millisecond), h.pace(rest...), h.pace(m), member.Leader(t, members).Name)
+		m.Name, time.Since(began).Round(time.Millisecond), h.latencySummary(rest...), h.latencySummary(m), member.Leader(t, members).Name)
 	renewed()
 	v.thaw()
-	h.next()
-	h.progressAt(20, members...)
-	for range fits {
+	h.nextRound()
+	h.awaitProgressAt(20, members...)
+	for range shortStalls {
 		v.freeze()
-		time.Sleep(stuck)
+		time.Sleep(shortStall)
 		v.thaw()
-		time.Sleep(free)
+		time.Sleep(stallGap)
 	}
-	t.Logf("the disk of %s stands still for %s of each %s: elsewhere %s, at it %s", who, stuck, stuck+free, h.pace(rest...), h.pace(m))
-	h.next()
-	h.progressAt(20, members...)
+	t.Logf("the disk of %s stands still for %s of each %s: elsewhere %s, at it %s", who, shortStall, shortStall+stallGap, h.latencySummary(rest...), h.latencySummary(m))
+	h.nextRound()
+	h.awaitProgressAt(20, members...)
 }
 
 // A leader that receives SIGTERM while its disk hangs first transfers its leadership, and shuts down
 // gracefully once the disk resumes.
-func TestFaultsStopWhileTheDiskHangs(t *testing.T) {
+func TestFaultsShutdownWithHungDisk(t *testing.T) {
 	t.Parallel()
 	needRoot(t, "fsfreeze")
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		members := member.NewCluster(t, engine, 3, faultFlags...)
-		volumes := onVolumes(t, members, 256)
+		volumes := attachVolumes(t, members, 256)
 		for _, v := range volumes {
 			t.Cleanup(v.thaw) // Thaw before the members are killed.
 		}
 		member.StartAll(members)
-		h := startHistoryAtEach(t, 2, members...)
-		h.patience.Store(int64(2 * time.Second))
-		h.progressAt(20, members...)
+		h := startHistoryPerMember(t, 2, members...)
+		h.timeoutNanos.Store(int64(2 * time.Second))
+		h.awaitProgressAt(20, members...)
 		m := member.Leader(t, members)
 		rest, v := member.Others(members, m), volumes[slices.Index(members, m)]
 		v.freeze()
 		m.Signal(syscall.SIGTERM)
 		member.Leader(t, rest)
-		h.next()
-		h.progressAt(50, rest...)
+		h.nextRound()
+		h.awaitProgressAt(50, rest...)
 		v.thaw()
-		if code := m.ExitCode(member.Patience); code != 0 {
+		if code := m.ExitCode(member.RequestTimeout); code != 0 {
 			t.Errorf("exit code %d", code)
 		}
 		member.StartAll(members)
-		h.next()
-		h.progressAt(20, members...)
+		h.nextRound()
+		h.awaitProgressAt(20, members...)
 		h.verify(members...)
 		member.CheckHashes(t, members)
 	})

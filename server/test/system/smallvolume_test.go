@@ -35,29 +35,29 @@ func TestVolumeRefusesPutsBeforeItIsFull(t *testing.T) {
 
 func testSmallVolume(t *testing.T, engine string, megabytes int) {
 	m := member.New(t, "m0", engine)
-	v := onVolumes(t, []*member.Member{m}, megabytes)[0]
+	v := attachVolumes(t, []*member.Member{m}, megabytes)[0]
 	m.Start()
 	m.WaitServing()
-	lowest := v.watchRoom(t)
+	lowest := v.trackMinFreeBytes(t)
 	f := filler{t: t, members: []*member.Member{m}, c: member.Connect(t, m)}
 	for round := range 3 {
 		f.put("first", "1")
 		f.put("deleted", "1")
 		f.fill(round)
 		t.Logf("%s, round %d: NOSPACE after %d MiB of puts, at least %d MiB of %d were free", engine, round, f.bytes.Swap(0)>>20, lowest.Load()>>20, megabytes)
-		f.serves()
+		f.checkNoSpaceMode()
 		if round == 1 { // Restart while the volume is at its fullest.
 			m.Kill()
 			m.Start()
 			m.WaitServing()
-			f.serves()
+			f.checkNoSpaceMode()
 		}
-		f.makeRoom()
+		f.reclaimSpace()
 	}
 }
 
 // trackMinFreeBytes continuously records the lowest free space on the volume.
-func (v *volume) watchRoom(t *testing.T) *atomic.Int64 {
+func (v *volume) trackMinFreeBytes(t *testing.T) *atomic.Int64 {
 	var lowest atomic.Int64
 	lowest.Store(1 << 62)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -92,7 +92,7 @@ func (f *filler) output() (last string) {
 
 func (f *filler) put(key, value string) {
 	f.t.Helper()
-	if _, err := f.c.Put(member.Within(f.t, member.Patience), key, value); err != nil {
+	if _, err := f.c.Put(member.Timeout(f.t, member.RequestTimeout), key, value); err != nil {
 		f.t.Fatalf("put %s: %v\n%s", key, err, f.output())
 	}
 }
@@ -108,7 +108,7 @@ func (f *filler) fill(round int) {
 			r, value := rand.NewChaCha8([32]byte{byte(i), byte(round)}), make([]byte, valueBytes)
 			for n, refused := 0, 0; refused < refusals; n++ {
 				_, _ = r.Read(value) // Read never fails.
-				_, err := f.c.Put(member.Within(f.t, member.Patience), fmt.Sprintf("fill/%d/%d/%d", i, round, n), string(value))
+				_, err := f.c.Put(member.Timeout(f.t, member.RequestTimeout), fmt.Sprintf("fill/%d/%d/%d", i, round, n), string(value))
 				switch {
 				case err == nil:
 					f.bytes.Add(valueBytes)
@@ -129,9 +129,9 @@ func (f *filler) fill(round int) {
 }
 
 // checkNoSpaceMode checks that reads and deletes succeed, and that puts are rejected.
-func (f *filler) serves() {
+func (f *filler) checkNoSpaceMode() {
 	f.t.Helper()
-	ctx := member.Within(f.t, member.Patience)
+	ctx := member.Timeout(f.t, member.RequestTimeout)
 	if r, err := f.c.Get(ctx, "first"); err != nil || len(r.Kvs) != 1 {
 		f.t.Fatalf("under NOSPACE a read gives %v, %v", r, err)
 	}
@@ -147,9 +147,9 @@ func (f *filler) serves() {
 }
 
 // reclaimSpace deletes most keys, compacts, defragments, and disarms the alarm.
-func (f *filler) makeRoom() {
+func (f *filler) reclaimSpace() {
 	f.t.Helper()
-	ctx := member.Within(f.t, 2*member.Patience)
+	ctx := member.Timeout(f.t, 2*member.RequestTimeout)
 	for i := range 14 { // 14 of the 16 clients
 		if _, err := f.c.Delete(ctx, fmt.Sprintf("fill/%d/", i), clientv3.WithPrefix()); err != nil {
 			f.t.Fatalf("delete: %v", err)
@@ -175,10 +175,10 @@ func (f *filler) makeRoom() {
 // A member that was down during many writes needs space for a snapshot in addition to its own data. If both
 // do not fit, the member keeps running and the problem is logged. The member catches up once there is enough
 // space.
-func TestVolumeOfAMemberThatWasAway(t *testing.T) {
+func TestVolumeTooFullForSnapshot(t *testing.T) {
 	t.Parallel()
 	members := member.NewCluster(t, member.Engines()[0], 3, "--heartbeat-interval=50", "--election-timeout=500")
-	onVolumes(t, members, 256)
+	attachVolumes(t, members, 256)
 	member.StartAll(members)
 	f := filler{t: t, members: members, c: member.Connect(t, members...)}
 	f.put("first", "1")
@@ -187,10 +187,10 @@ func TestVolumeOfAMemberThatWasAway(t *testing.T) {
 	away.Kill()
 	f.members = member.Others(members, away)
 	f.c = member.Connect(t, f.members...)
-	f.makeRoom()
+	f.reclaimSpace()
 	f.fill(1)
 	away.Start()
-	member.Eventually(t, member.StartPatience, func() error {
+	member.Eventually(t, member.StartTimeout, func() error {
 		if !away.Running() {
 			t.Fatalf("the member has stopped:\n%s", member.Tail(away.Output.String(), 5))
 		}
@@ -199,9 +199,9 @@ func TestVolumeOfAMemberThatWasAway(t *testing.T) {
 		}
 		return nil
 	})
-	f.makeRoom()
+	f.reclaimSpace()
 	c := member.Connect(t, away)
-	member.Eventually(t, member.StartPatience, func() error { return answers(c) })
+	member.Eventually(t, member.StartTimeout, func() error { return linearizableRead(c) })
 	f.put("first", "2")
 	member.CheckHashes(t, members)
 }

@@ -11,12 +11,12 @@ import (
 )
 
 var (
-	olderProgram = flag.String("upgrade.from", "", "path of the server binary of an older version")
-	upgradeSeed  = flag.Uint64("upgrade.seed", 0, "seed for the order in which members are upgraded and killed (default: random)")
+	olderBinary = flag.String("upgrade.from", "", "path of the server binary of an older version")
+	upgradeSeed = flag.Uint64("upgrade.seed", 0, "seed for the order in which members are upgraded and killed (default: random)")
 )
 
 // mixedCluster is a cluster in which each member runs one of two versions.
-type upgrade struct {
+type mixedCluster struct {
 	t       *testing.T
 	members []*member.Member
 	h       *history
@@ -27,7 +27,7 @@ type upgrade struct {
 // Each version installs the other's snapshots, and a member can be rolled back.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	if *olderProgram == "" {
+	if *olderBinary == "" {
 		t.Skip("requires the server binary of an older version (-upgrade.from); make upgrade-test builds one")
 	}
 	seed := *upgradeSeed
@@ -36,35 +36,35 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		t.Logf("-upgrade.seed=%d", seed)
-		u := &upgrade{t: t, rng: rand.New(rand.NewPCG(seed, 0)), members: member.NewCluster(t, engine, 3,
+		u := &mixedCluster{t: t, rng: rand.New(rand.NewPCG(seed, 0)), members: member.NewCluster(t, engine, 3,
 			"--heartbeat-interval=50", "--election-timeout=500", "--snapshot-count=100", "--snapshot-catchup-entries=10")}
 		for _, m := range u.members {
-			m.Program = *olderProgram
+			m.Binary = *olderBinary
 		}
 		member.StartAll(u.members)
 		u.h = startHistory(t, 4, u.members...)
 		l := member.StartLoad(member.Connect(t, u.members...), 8)
-		defer l.End()
+		defer l.Stop()
 
 		order := u.rng.Perm(len(u.members))
 		first, second, third := u.members[order[0]], u.members[order[1]], u.members[order[2]]
-		u.run(first, "")
-		u.lead(first)
+		u.restartWith(first, "")
+		u.moveLeaderTo(first)
 		u.fallBehind(second) // It receives a snapshot from this version.
-		u.lead(third)
+		u.moveLeaderTo(third)
 		u.fallBehind(first) // It receives a snapshot from the older version.
-		u.run(first, *olderProgram)
-		u.run(second, "")
-		u.run(first, "")
+		u.restartWith(first, *olderBinary)
+		u.restartWith(second, "")
+		u.restartWith(first, "")
 		u.killOne()
-		u.run(third, "")
+		u.restartWith(third, "")
 		u.killOne()
 
-		l.End()
+		l.Stop()
 		l.Verify(t, member.Connect(t, third))
 		u.h.verify(u.members...)
 		member.CheckHashes(t, u.members)
-		alarms, err := member.Connect(t, first).AlarmList(member.Within(t, member.Patience))
+		alarms, err := member.Connect(t, first).AlarmList(member.Timeout(t, member.RequestTimeout))
 		if err != nil || len(alarms.Alarms) > 0 {
 			t.Errorf("alarms: %v, %v", alarms, err)
 		}
@@ -72,46 +72,46 @@ func TestRollingUpgrade(t *testing.T) {
 }
 
 // restartWith kills or gracefully stops a member, and restarts it with another binary.
-func (u *upgrade) run(m *member.Member, program string) {
+func (u *mixedCluster) restartWith(m *member.Member, binary string) {
 	u.t.Helper()
 	if u.rng.IntN(2) == 0 {
 		m.Kill()
 	} else {
 		m.Terminate()
 	}
-	u.h.progress(50) // The other members continue.
-	m.Program = program
+	u.h.awaitProgress(50) // The other members continue.
+	m.Binary = binary
 	m.Start()
 	m.WaitServing()
-	u.h.progress(50)
-	u.h.next()
+	u.h.awaitProgress(50)
+	u.h.nextRound()
 }
 
-func (u *upgrade) killOne() {
+func (u *mixedCluster) killOne() {
 	u.t.Helper()
 	m := u.members[u.rng.IntN(len(u.members))]
 	m.Kill()
 	m.Start()
 	m.WaitServing()
-	u.h.progress(50)
+	u.h.awaitProgress(50)
 }
 
 // moveLeaderTo transfers the leadership to a member.
-func (u *upgrade) lead(m *member.Member) {
+func (u *mixedCluster) moveLeaderTo(m *member.Member) {
 	u.t.Helper()
 	id := member.ID(u.t, m)
-	member.Eventually(u.t, member.StartPatience, func() error {
+	member.Eventually(u.t, member.StartTimeout, func() error {
 		leader := member.Leader(u.t, u.members)
 		if leader == m {
 			return nil
 		}
-		_, err := member.Connect(u.t, leader).MoveLeader(member.Within(u.t, member.Patience), id)
+		_, err := member.Connect(u.t, leader).MoveLeader(member.Timeout(u.t, member.RequestTimeout), id)
 		return err
 	})
 }
 
 // fallBehind keeps a member down until it can catch up only from a snapshot.
-func (u *upgrade) fallBehind(m *member.Member) {
+func (u *mixedCluster) fallBehind(m *member.Member) {
 	u.t.Helper()
 	received := func() int { return strings.Count(m.Output.String(), "snapshot received") }
 	for before := received(); received() == before; {

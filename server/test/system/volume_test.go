@@ -46,9 +46,9 @@ func newVolume(t *testing.T, megabytes int) *volume {
 	if err := os.Truncate(v.image, int64(megabytes)<<20); err != nil {
 		t.Fatal(err)
 	}
-	do(t, "mkfs.ext4", "-q", "-F", "-m", "0", v.image)
-	v.on()
-	t.Cleanup(v.off)
+	mustRun(t, "mkfs.ext4", "-q", "-F", "-m", "0", v.image)
+	v.mountImage()
+	t.Cleanup(v.unmount)
 	return v
 }
 
@@ -65,40 +65,40 @@ func needRoot(t *testing.T, tools ...string) {
 	}
 }
 
-func do(t *testing.T, command ...string) {
+func mustRun(t *testing.T, command ...string) {
 	t.Helper()
 	if out, err := exec.Command(command[0], command[1:]...).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %v: %s", command, err, bytes.TrimSpace(out))
 	}
 }
 
-func (v *volume) on() {
+func (v *volume) mountImage() {
 	v.t.Helper()
-	do(v.t, "mount", "-o", "loop,commit=300,noauto_da_alloc", v.image, v.mount)
+	mustRun(v.t, "mount", "-o", "loop,commit=300,noauto_da_alloc", v.image, v.mount)
 	v.mounted = true
 }
 
-func (v *volume) off() {
+func (v *volume) unmount() {
 	if v.mounted {
 		v.mounted = false
-		do(v.t, "umount", v.mount)
+		mustRun(v.t, "umount", v.mount)
 	}
 }
 
 // cutPower simulates a power cut. No process may be using the volume.
-func (v *volume) cut() {
+func (v *volume) cutPower() {
 	v.t.Helper()
 	after := v.image + ".after"
-	do(v.t, "cp", "--sparse=always", v.image, after)
-	v.off()
+	mustRun(v.t, "cp", "--sparse=always", v.image, after)
+	v.unmount()
 	if err := os.Rename(after, v.image); err != nil {
 		v.t.Fatal(err)
 	}
-	v.on()
+	v.mountImage()
 }
 
 // attachVolumes puts each member's data directory on its own volume.
-func onVolumes(t *testing.T, members []*member.Member, megabytes int) []*volume {
+func attachVolumes(t *testing.T, members []*member.Member, megabytes int) []*volume {
 	t.Helper()
 	var vs []*volume
 	for _, m := range members {
@@ -128,7 +128,7 @@ func TestVolumeLosesWhatWasNotSynced(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	v.cut()
+	v.cutPower()
 	if b, err := os.ReadFile(filepath.Join(v.mount, "true")); err != nil || string(b) != "content" {
 		t.Errorf("the synced file has %q, %v", b, err)
 	}
@@ -142,12 +142,12 @@ func TestFaultsPowerCut(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		members := member.NewCluster(t, engine, 3, faultFlags...)
-		volumes := onVolumes(t, members, 512)
+		volumes := attachVolumes(t, members, 512)
 		member.StartAll(members)
 		h := startHistory(t, 8, members...)
 		cuts := 0
 		for cycle := range max(2, *faultCycles/10) {
-			h.progress(50)
+			h.awaitProgress(50)
 			some := members
 			if cycle%2 == 0 {
 				some = members[cycle/2%3:][:1]
@@ -157,14 +157,14 @@ func TestFaultsPowerCut(t *testing.T) {
 			}
 			for i, m := range members {
 				if !m.Running() {
-					volumes[i].cut()
+					volumes[i].cutPower()
 					cuts++
 				}
 			}
 			member.StartAll(members)
-			h.next()
+			h.nextRound()
 		}
-		h.progress(50)
+		h.awaitProgress(50)
 		h.verify(members...)
 		member.CheckHashes(t, members)
 		t.Logf("%s: %d power cuts, %d calls answered, %d of unknown outcome, none lost", engine, cuts, h.acked.Load(), h.unknown.Load())
@@ -185,10 +185,10 @@ func TestFaultsFullVolume(t *testing.T) {
 
 func testFullVolume(t *testing.T, engine string, valueBytes int) {
 	members := member.NewCluster(t, engine, 3, faultFlags...)
-	volumes := onVolumes(t, members, 256)
+	volumes := attachVolumes(t, members, 256)
 	member.StartAll(members)
 	h := startHistory(t, 8, members...)
-	h.progress(50)
+	h.awaitProgress(50)
 	full := member.Leader(t, members)
 	var v *volume
 	for i, m := range members {
@@ -201,31 +201,31 @@ func testFullVolume(t *testing.T, engine string, valueBytes int) {
 	c := member.Connect(t, member.Others(members, full)...)
 	value := string(bytes.Repeat([]byte("x"), valueBytes))
 	for i := 0; full.Running(); i++ {
-		if _, err := c.Put(member.Within(t, member.Patience), fmt.Sprintf("fill/%d", i%8), value); err != nil {
+		if _, err := c.Put(member.Timeout(t, member.RequestTimeout), fmt.Sprintf("fill/%d", i%8), value); err != nil {
 			t.Logf("put %d: %v", i, err)
 		}
 		if i > 20_000 {
 			t.Fatal("a member goes on with a full volume")
 		}
 	}
-	if code := full.ExitCode(member.Patience); code != exit.DiskFull {
+	if code := full.ExitCode(member.RequestTimeout); code != exit.DiskFull {
 		t.Errorf("exit code %d with a full volume, want %d", code, exit.DiskFull)
 	}
 	if out := full.Output.String(); !strings.Contains(strings.ToLower(out), "no space left on device") {
 		t.Errorf("it does not say why it stopped:\n%s", member.Tail(out, 5))
 	}
-	h.progress(50) // The other members continue.
+	h.awaitProgress(50) // The other members continue.
 	// While the volume is full, the member fails to start, and does not report corruption.
 	full.Start()
-	if code := full.ExitCode(member.Patience); code != exit.DiskFull {
+	if code := full.ExitCode(member.RequestTimeout); code != exit.DiskFull {
 		t.Errorf("exit code %d at a start without room, want %d:\n%s", code, exit.DiskFull, member.Tail(full.Output.String(), 5))
 	}
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
 	member.StartAll(members)
-	h.next()
-	h.progress(50)
+	h.nextRound()
+	h.awaitProgress(50)
 	h.verify(members...)
 	member.CheckHashes(t, members)
 }
@@ -238,9 +238,9 @@ func (v *volume) fill() (ballast string) {
 	if err != nil {
 		v.t.Fatal(err)
 	}
-	for chunk := make([]byte, 1<<20); len(chunk) > 0; {
-		if _, err := f.Write(chunk); err != nil {
-			chunk = chunk[:len(chunk)/2] // Fill the remaining bytes.
+	for buf := make([]byte, 1<<20); len(buf) > 0; {
+		if _, err := f.Write(buf); err != nil {
+			buf = buf[:len(buf)/2] // Fill the remaining bytes.
 		}
 	}
 	if err := f.Close(); err != nil {

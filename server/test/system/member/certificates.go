@@ -21,12 +21,12 @@ import (
 
 // ServerOnlyCert is the name for which WriteCerts issues a certificate that is not valid for client
 // authentication.
-const ForServers = "for-servers"
+const ServerOnlyCert = "for-servers"
 
 // WriteCerts creates a CA and one certificate per name, and returns the directory that holds ca.pem, NAME.pem
 // and NAME.key. As server certificates, they are valid for localhost and for the keyspaces in the domain
 // stores.test.
-func Certificates(t *testing.T, names ...string) (dir string) {
+func WriteCerts(t *testing.T, names ...string) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	write := func(name, kind string, der []byte) {
@@ -59,7 +59,7 @@ func Certificates(t *testing.T, names ...string) (dir string) {
 	write("ca.pem", "CERTIFICATE", der)
 	for i, name := range names {
 		key, c := newKey(), template(int64(i)+2, name)
-		if name == ForServers {
+		if name == ServerOnlyCert {
 			c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
 		}
 		der, err := x509.CreateCertificate(rand.Reader, c, ca, key.Public(), caKey)
@@ -76,7 +76,7 @@ func Certificates(t *testing.T, names ...string) (dir string) {
 }
 
 // ConnectWithCert returns a client that presents the named certificate from dir.
-func ConnectWith(t *testing.T, dir, name string, m *Member) *clientv3.Client {
+func ConnectWithCert(t *testing.T, dir, name string, m *Member) *clientv3.Client {
 	t.Helper()
 	pair, err := tls.LoadX509KeyPair(filepath.Join(dir, name+".pem"), filepath.Join(dir, name+".key"))
 	if err != nil {

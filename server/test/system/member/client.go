@@ -16,7 +16,7 @@ import (
 // ID returns the member's ID in its cluster.
 func ID(t *testing.T, m *Member) uint64 {
 	t.Helper()
-	s, err := Connect(t, m).Status(Within(t, 10*time.Second), m.ClientAddr)
+	s, err := Connect(t, m).Status(Timeout(t, 10*time.Second), m.ClientAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,16 +25,16 @@ func ID(t *testing.T, m *Member) uint64 {
 
 const (
 	// RequestTimeout is the timeout for a single request in a test.
-	Patience = 30 * time.Second
+	RequestTimeout = 30 * time.Second
 	// StartTimeout is how long members may take to start serving and elect a leader. It allows for a busy
 	// machine that starts a dozen members at once.
-	StartPatience = time.Minute
+	StartTimeout = time.Minute
 )
 
 // HTTPGet sends a GET request to url and returns the response body.
 func HTTPGet(t *testing.T, url string) string {
 	t.Helper()
-	req, err := http.NewRequestWithContext(Within(t, 10*time.Second), http.MethodGet, url, nil)
+	req, err := http.NewRequestWithContext(Timeout(t, 10*time.Second), http.MethodGet, url, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,23 +72,23 @@ func Connect(t *testing.T, members ...*Member) *clientv3.Client {
 }
 
 // Timeout returns a context that expires after d, or is canceled when the test ends.
-func Within(t *testing.T, d time.Duration) context.Context {
+func Timeout(t *testing.T, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	t.Cleanup(cancel)
 	return ctx
 }
 
 // Eventually polls check until it returns nil, and fails the test if the timeout expires first.
-func Eventually(t *testing.T, limit time.Duration, check func() error) {
+func Eventually(t *testing.T, timeout time.Duration, check func() error) {
 	t.Helper()
-	deadline := time.Now().Add(limit)
+	deadline := time.Now().Add(timeout)
 	for {
 		err := check()
 		if err == nil {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("timed out after %s: %v", limit, err)
+			t.Fatalf("timed out after %s: %v", timeout, err)
 		}
 		time.Sleep(20 * time.Millisecond) // poll interval
 	}

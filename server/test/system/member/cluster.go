@@ -14,7 +14,7 @@ import (
 // CheckHashes checks that all members have the same HashKV, which covers the keys and their history.
 func CheckHashes(t *testing.T, members []*Member) {
 	t.Helper()
-	ctx := Within(t, 60*time.Second)
+	ctx := Timeout(t, 60*time.Second)
 	var rev int64
 	for _, m := range members {
 		r, err := Connect(t, m).Get(ctx, "x") // A linearizable read waits for the member to catch up.
@@ -54,8 +54,8 @@ func StartAll(members []*Member) {
 }
 
 // Others returns all members except one.
-func Others(members []*Member, but *Member) []*Member {
-	return slices.DeleteFunc(slices.Clone(members), func(m *Member) bool { return m == but })
+func Others(members []*Member, except *Member) []*Member {
+	return slices.DeleteFunc(slices.Clone(members), func(m *Member) bool { return m == except })
 }
 
 // NewCluster configures a cluster of n members without starting them.
@@ -67,12 +67,12 @@ func NewCluster(t *testing.T, engine string, n int, flags ...string) []*Member {
 		m.Flags = flags
 		members = append(members, m)
 	}
-	Introduce(members)
+	SetInitialCluster(members)
 	return members
 }
 
 // SetInitialCluster sets each member's --initial-cluster to the advertised peer addresses of all members.
-func Introduce(members []*Member) {
+func SetInitialCluster(members []*Member) {
 	var initial []string
 	for _, m := range members {
 		initial = append(initial, m.Name+"=http://"+m.AdvertisedAddr)
@@ -93,8 +93,8 @@ func StartCluster(t *testing.T, engine string, n int, flags ...string) []*Member
 // Leader waits until a running member is the leader, and returns that member.
 func Leader(t *testing.T, members []*Member) *Member {
 	t.Helper()
-	var found *Member
-	Eventually(t, StartPatience, func() error {
+	var leader *Member
+	Eventually(t, StartTimeout, func() error {
 		for _, m := range members {
 			if !m.Running() {
 				continue
@@ -105,11 +105,11 @@ func Leader(t *testing.T, members []*Member) *Member {
 			cancel()
 			_ = c.Close()
 			if err == nil && s.Leader != 0 && s.Leader == s.Header.MemberId {
-				found = m
+				leader = m
 				return nil
 			}
 		}
 		return fmt.Errorf("no member is the leader")
 	})
-	return found
+	return leader
 }

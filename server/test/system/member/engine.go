@@ -8,12 +8,12 @@ import (
 	"metastore.io/metastore/server/store/engine/rocksdb"
 )
 
-var onlyEngine = flag.String("member.engine", "", "storage engine to test (default: all engines in this build)")
+var engineFlag = flag.String("member.engine", "", "storage engine to test (default: all engines in this build)")
 
 // Engines returns the storage engines in this build, or only the one selected with -member.engine.
 func Engines() []string {
-	if *onlyEngine != "" {
-		return []string{*onlyEngine}
+	if *engineFlag != "" {
+		return []string{*engineFlag}
 	}
 	if rocksdb.Built {
 		return []string{config.EngineRocksDB, config.EngineMemory}

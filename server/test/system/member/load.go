@@ -15,9 +15,9 @@ import (
 // acknowledged value of each key. After a write with an unknown outcome, the writer does not retry and never
 // writes that key again.
 type Load struct {
-	c      *clientv3.Client
-	acked  sync.Map // key → value
-	unsure sync.Map // key → struct{}
+	c              *clientv3.Client
+	acked          sync.Map // key → value
+	unknownOutcome sync.Map // key → struct{}
 	// Writes counts the acknowledged writes, and Failed counts the writes that returned an error.
 	Writes, Failed atomic.Int64
 	wg             sync.WaitGroup
@@ -48,7 +48,7 @@ func (l *Load) write(ctx context.Context, writer int) {
 			if ctx.Err() == nil {
 				l.Failed.Add(1)
 			}
-			l.unsure.Store(key, struct{}{})
+			l.unknownOutcome.Store(key, struct{}{})
 			key = ""
 			continue
 		}
@@ -60,30 +60,30 @@ func (l *Load) write(ctx context.Context, writer int) {
 }
 
 // Stop stops the writers and waits for them to exit.
-func (l *Load) End() { l.stop(); l.wg.Wait() }
+func (l *Load) Stop() { l.stop(); l.wg.Wait() }
 
 // Verify checks that each key has its last acknowledged value. A key with a write of unknown outcome only has
 // to exist.
 func (l *Load) Verify(t *testing.T, c *clientv3.Client) {
 	t.Helper()
-	r, err := c.Get(Within(t, 30*time.Second), "load/", clientv3.WithPrefix())
+	r, err := c.Get(Timeout(t, 30*time.Second), "load/", clientv3.WithPrefix())
 	if err != nil {
 		t.Fatal(err)
 	}
-	have := map[string]string{}
+	got := map[string]string{}
 	for _, kv := range r.Kvs {
-		have[string(kv.Key)] = string(kv.Value)
+		got[string(kv.Key)] = string(kv.Value)
 	}
 	lost := 0
 	l.acked.Range(func(k, v any) bool {
-		if _, unsure := l.unsure.Load(k); unsure {
-			if _, there := have[k.(string)]; !there {
+		if _, unknown := l.unknownOutcome.Load(k); unknown {
+			if _, exists := got[k.(string)]; !exists {
 				lost++
 			}
-		} else if have[k.(string)] != v.(string) {
+		} else if got[k.(string)] != v.(string) {
 			lost++
 			if lost < 5 {
-				t.Errorf("%s: acknowledged %q, found %q", k, v, have[k.(string)])
+				t.Errorf("%s: acknowledged %q, found %q", k, v, got[k.(string)])
 			}
 		}
 		return true

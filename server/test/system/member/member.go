@@ -17,15 +17,15 @@ import (
 // Binary is the path of the server binary that members run, and Env is added to its environment. TestMain
 // sets both.
 var (
-	Program string
-	Env     []string
+	Binary string
+	Env    []string
 )
 
 // Command returns a command that runs Binary with the given arguments.
-func Command(args ...string) *exec.Cmd { return command(append([]string{Program}, args...)) }
+func Command(args ...string) *exec.Cmd { return command(append([]string{Binary}, args...)) }
 
-func command(words []string) *exec.Cmd {
-	cmd := exec.Command(words[0], words[1:]...)
+func command(argv []string) *exec.Cmd {
+	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Env = append(os.Environ(), Env...)
 	return cmd
 }
@@ -36,8 +36,8 @@ type Member struct {
 	T         *testing.T
 	Name, Dir string
 	// Binary overrides the package-level Binary for this member, unless it is empty.
-	Program string
-	Engine  string
+	Binary string
+	Engine string
 	// ClientAddr and PeerAddr are listen addresses (host:port). ClientAddr may also be a Unix socket.
 	ClientAddr, PeerAddr string
 	// AdvertisedAddr is where the other members reach PeerAddr.
@@ -103,15 +103,15 @@ func (m *Member) Start() {
 // StartArgs starts the process with args instead of Args.
 func (m *Member) StartArgs(args []string) {
 	m.T.Helper()
-	var through []string
+	var wrapper []string
 	if m.Cgroup != "" { // A shell joins the cgroup and then execs the server.
-		through = []string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, m.Cgroup}
+		wrapper = []string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, m.Cgroup}
 	}
 	if m.Netns != "" {
-		through = append(through, "ip", "netns", "exec", m.Netns)
+		wrapper = append(wrapper, "ip", "netns", "exec", m.Netns)
 	}
-	m.cmd = command(append(through, append([]string{cmp.Or(m.Program, Program)}, args...)...))
-	if len(through) == 0 {
+	m.cmd = command(append(wrapper, append([]string{cmp.Or(m.Binary, Binary)}, args...)...))
+	if len(wrapper) == 0 {
 		m.cmd.Args[0] = "metastore" // even if a test binary acts as the server
 	}
 	m.cmd.Env = append(m.cmd.Env, m.Env...)
@@ -161,13 +161,13 @@ func (m *Member) Kill() {
 }
 
 // ExitCode waits for the process to exit and returns its exit code.
-func (m *Member) ExitCode(limit time.Duration) int {
+func (m *Member) ExitCode(timeout time.Duration) int {
 	m.T.Helper()
 	select {
 	case <-m.exited:
 		return m.cmd.ProcessState.ExitCode()
-	case <-time.After(limit):
-		m.T.Fatalf("%s is still running after %s", m.Name, limit)
+	case <-time.After(timeout):
+		m.T.Fatalf("%s is still running after %s", m.Name, timeout)
 		return 0
 	}
 }
@@ -184,15 +184,15 @@ func (m *Member) Terminate() {
 // WaitServing waits until the member serves a linearizable read.
 func (m *Member) WaitServing() {
 	m.T.Helper()
-	m.WaitServingFor(StartPatience)
+	m.WaitServingFor(StartTimeout)
 }
 
 // WaitServingFor is like WaitServing, with a custom timeout.
-func (m *Member) WaitServingFor(limit time.Duration) {
+func (m *Member) WaitServingFor(timeout time.Duration) {
 	m.T.Helper()
 	c := Connect(m.T, m)
 	defer c.Close()
-	Eventually(m.T, limit, func() error {
+	Eventually(m.T, timeout, func() error {
 		if !m.Running() {
 			m.T.Fatalf("%s exited with code %d:\n%s", m.Name, m.ExitCode(time.Second), Tail(m.Output.String(), 20))
 		}

@@ -9,7 +9,7 @@ import (
 
 // Tool returns the path of a helper binary in the tool cache, which make populates. If the binary is missing,
 // Tool builds pkg from the Go module in moduleDir.
-func Tool(t *testing.T, folder, pkg string) string {
+func Tool(t *testing.T, moduleDir, pkg string) string {
 	t.Helper()
 	cache := os.Getenv("METASTORE_CACHE")
 	if cache == "" {
@@ -19,14 +19,14 @@ func Tool(t *testing.T, folder, pkg string) string {
 		}
 		cache = filepath.Join(home, ".cache", "metastore")
 	}
-	program := filepath.Join(cache, "tools", filepath.Base(pkg))
-	if _, err := os.Stat(program); err == nil {
-		return program
+	binary := filepath.Join(cache, "tools", filepath.Base(pkg))
+	if _, err := os.Stat(binary); err == nil {
+		return binary
 	}
-	cmd := exec.Command("go", "build", "-o", program, pkg)
-	cmd.Dir = folder
+	cmd := exec.Command("go", "build", "-o", binary, pkg)
+	cmd.Dir = moduleDir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build %s: %v\n%s", pkg, err, out)
 	}
-	return program
+	return binary
 }
