@@ -188,7 +188,7 @@ func (s *dirSwap) removeOwned(dir, marker string) error {
 	return s.fs.RemoveAll(dir)
 }
 
-// classifyEntries is like datadir.Owned, but also treats the files written by a restore as owned.
+// classifyEntries is like datadir.ClassifyEntries, but also treats the files written by a restore as owned.
 func (s *dirSwap) classifyEntries(dir string) (owned, foreign []string, err error) {
 	owned, others, err := datadir.ClassifyEntries(s.fs, dir)
 	for _, name := range others {

@@ -19,7 +19,7 @@ type keyspaces struct{ *driver.Groups }
 
 func (k keyspaces) BackendFor(s *state.Keyspace) rpc.Backend { return k.Groups.Handle(s) }
 
-// keyspace is a host's view of one keyspace.
+// keyspace is a driver's view of one keyspace.
 type keyspace interface {
 	corruption.View
 	// Status returns the status of the keyspace's group.

@@ -22,7 +22,7 @@ func (n *Node) reconcileClusterVersion(ctx context.Context) {
 	defer tick.Stop()
 	for n.waitForTick(ctx, tick) {
 		m := n.host.Machine()
-		// The host has usually prepared the feature level already, but not if the state arrived in a
+		// The driver has usually prepared the feature level already, but not if the state arrived in a
 		// snapshot.
 		if err := n.storage.PrepareLevel(m.Level()); err != nil {
 			n.cfg.Logger.Warn("failed to write the data directory's marker", "error", err)

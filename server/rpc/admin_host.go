@@ -60,7 +60,7 @@ func (h adminHost) AwaitTenant(ctx context.Context, name string) (admin.Tenant, 
 	return adminTenant{api}, nil
 }
 
-// adminTenant adapts a keyspaceAPI to admin.Tenant.
+// adminTenant adapts a tenantAPI to admin.Tenant.
 type adminTenant struct{ api *tenantAPI }
 
 func (t adminTenant) Backend() admin.Backend { return t.api.server.backend }

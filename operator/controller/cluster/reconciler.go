@@ -95,7 +95,7 @@ type Reconciler struct {
 
 	contests  kube.ApplyBackoff
 	balancers balancers
-	// lateCache caches NetworkPolicies and the objects that keyspace DNS names depend on. It is nil without a
+	// optionalCache caches NetworkPolicies and the objects that keyspace DNS names depend on. It is nil without a
 	// manager.
 	optionalCache *kube.OptionalCache
 }

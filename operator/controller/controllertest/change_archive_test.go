@@ -83,7 +83,7 @@ func (f *archiverFixture) runPod() {
 		return pod.Status.Phase
 	}).WithTimeout(waitTimeout).Should(Equal(corev1.PodRunning))
 	old := pod.DeepCopy()
-	pod.Status.PodIP = "192.0.2.1" // never dialed, because AskArchiver is stubbed
+	pod.Status.PodIP = "192.0.2.1" // never dialed, because QueryArchiver is stubbed
 	pod.Status.Conditions = append(pod.Status.Conditions, corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionTrue})
 	Expect(kube.Status().Patch(f.ctx, pod, client.MergeFrom(old))).To(Succeed())
 }

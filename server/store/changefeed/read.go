@@ -38,7 +38,7 @@ type ReadOptions struct {
 }
 
 // Read builds the response to a request. sources lists all keyspaces that the client reads. The rows of the
-// response may be passed to mvcc.Recycle.
+// response may be passed to mvcc.ReleaseResponseBuffer.
 func Read(sources []Source, r *metastorepb.ChangesRequest, o ReadOptions) (*metastorepb.ChangesResponse, error) {
 	resp := &metastorepb.ChangesResponse{ClusterId: o.ClusterID}
 	if r.ClusterId != o.ClusterID {
