@@ -51,7 +51,7 @@ func measureFailover(ctx context.Context, c *cluster) ([]figure, error) {
 	return figures, nil
 }
 
-// discoverLeader returns the leader and the other members.
+// findLeader returns the leader and the other members.
 func findLeader(ctx context.Context, members []*member) (leader *member, others []*member, err error) {
 	for _, m := range members {
 		conn, err := m.dial()

@@ -148,7 +148,7 @@ func (m *member) healthy(ctx context.Context) bool {
 	return json.NewDecoder(resp.Body).Decode(&body) == nil && body.Health == "true"
 }
 
-// stop sends SIGTERM to the members, and kills those that do not exit within shutdownTimeout.
+// stop sends SIGTERM to the members, and kills those that do not exit within stopTimeout.
 func stop(list []*member) {
 	for _, m := range list {
 		_ = m.cmd.Process.Signal(syscall.SIGTERM) // the process may already have exited

@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/server/store/etcdsnap"
 )
 
-// snapshotHeaderBytes is the gRPC header in which a MetaStore member sends the metadata of a snapshot.
+// snapshotHeader is the gRPC header in which a MetaStore member sends the metadata of a snapshot.
 const snapshotHeader = "metastore-snapshot"
 
 // snapshotStream reads a snapshot while a member sends it, so that a backup needs no local disk space unless

@@ -29,7 +29,7 @@ type TakeOptions struct {
 	Verify string
 	// Scratch is the directory for temporary files. It defaults to the system's temporary directory. A
 	// restore test needs twice the snapshot size there. The backup itself needs the snapshot size only if the
-	// member does not send snapshotHeaderBytes, which is the case for etcd.
+	// member does not send snapshotHeader, which is the case for etcd.
 	Scratch string
 	// ClusterID, if not empty, is the hexadecimal ID that the cluster must have.
 	ClusterID string

@@ -9,7 +9,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestAlertsFire runs the alerting rule unit tests with promtool.
+// alertTests holds the alerting rule unit tests that TestAlertsFire runs with promtool.
 const alertTests = `
 rule_files: [rules.yaml]
 evaluation_interval: 1m

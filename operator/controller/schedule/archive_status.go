@@ -41,7 +41,7 @@ func newArchiveReport(s *v1alpha1.MetaStoreBackupSchedule, v backup.ArchiveHealt
 	return archiveReport{status: &status, health: v}
 }
 
-// writeTo sets status.changes and the ArchiveCurrent condition.
+// writeTo sets status.changes and the ChangesCurrent condition.
 func (c archiveReport) writeTo(s *v1alpha1.MetaStoreBackupSchedule, now time.Time) {
 	s.Status.Changes = c.status.DeepCopy()
 	condition := kube.False(c.health.Reason, c.health.Message)

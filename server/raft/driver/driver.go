@@ -215,7 +215,7 @@ type Driver struct {
 	ticksWithoutLeader int
 	groupCount         int
 	leaderless         atomic.Bool
-	// commitMarkerName is when the last raft step began. balanceCommitIndex is the commit index at the last leader
+	// lastStep is when the last raft step began. balanceCommitIndex is the commit index at the last leader
 	// balancing check. Both are owned by the raft goroutine.
 	lastStep           time.Time
 	balanceCommitIndex uint64

@@ -31,7 +31,7 @@ var idempotentCalls = map[string]bool{callLeaseRenew: true, callLeaseTTL: true, 
 
 // callResponse is the response to a forwarded request.
 type callResponse struct {
-	// Error is the text of an error, or empty on success. The errors in translations keep their identity.
+	// Error is the text of an error, or empty on success. The errors in wireErrors keep their identity.
 	Error string `json:"error,omitempty"`
 	// NotLeader is set if the member is not the leader and did nothing.
 	NotLeader bool `json:"not_leader,omitempty"`
@@ -49,7 +49,7 @@ type callResponse struct {
 	Retried bool `json:"-"`
 }
 
-// translations lists the errors that the forwarding member reconstructs from their text, so that errors.Is
+// wireErrors lists the errors that the forwarding member reconstructs from their text, so that errors.Is
 // works across the peer protocol. Members of different versions run together, so these texts must never
 // change.
 var wireErrors = []error{
@@ -59,7 +59,7 @@ var wireErrors = []error{
 	replica.ErrTimeout, replica.ErrNoLeader, replica.ErrTooManyRequests, replica.ErrStopped,
 }
 
-// errRejectedByPeer wraps a remote error that is not in translations.
+// errRejectedByPeer wraps a remote error that is not in wireErrors.
 var errRejectedByPeer = errors.New("driver: the leader rejected the request")
 
 // callLeader serves a request locally if this member is the leader, and forwards it to the leader otherwise.

@@ -73,7 +73,7 @@ func (s *location) refresh() {
 	}
 }
 
-// isUntrustedClient reports whether the keyspace was deleted from this group or is moving away.
+// isStale reports whether the keyspace was deleted from this group or is moving away.
 func (s *location) isStale() bool {
 	current := s.machine.Load().FindID(s.id) // also nil after installing a snapshot that lacks the keyspace
 	return current == nil || !current.HasKeys() || current.Info().FrozenFor != 0 || current.Info().Replaces != 0

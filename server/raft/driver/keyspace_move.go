@@ -188,7 +188,7 @@ type move struct {
 	from, to       *Driver
 	pacer          *pace.Pacer
 	ownEntries     uint64 // Raft entries that the copy itself has proposed
-	// findReplacedKeyspace is how long writes were blocked.
+	// frozenFor is how long writes were blocked.
 	frozenFor time.Duration
 }
 

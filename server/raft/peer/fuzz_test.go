@@ -80,7 +80,7 @@ func FuzzReadLead(f *testing.F) {
 	})
 }
 
-// snapshotHeaderBytes returns the bytes that a sender writes before a snapshot.
+// snapshotHeader returns the bytes that a sender writes before a snapshot.
 func snapshotHeader(t testing.TB, m *raftpb.Message) []byte {
 	t.Helper()
 	b, err := appendSnapshotHeader(nil, m)

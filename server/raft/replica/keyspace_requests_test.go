@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// keyspaceDNSState describes a keyspace, so that requests can target keys and revisions that exist.
+// keyspaceFacts describes a keyspace, so that requests can target keys and revisions that exist.
 type keyspaceFacts struct {
 	id             state.KeyspaceID
 	rev, compacted int64

@@ -61,12 +61,12 @@ type Budget struct {
 	token             *largeReadToken
 	partialBytes      int64
 	partialByKeyspace map[uint32]int64
-	// waitingBytes is the total that blocked RPCs have asked for. It never exceeds maxQueuedBytes.
+	// waitingBytes is the total that blocked RPCs have asked for. It never exceeds maxWaitingBytes.
 	waitingBytes, maxWaitingBytes int64
 	freed                         chan struct{} // closed when memory is released; nil if no RPC is blocked
 }
 
-// New creates a Budget. Blocked RPCs may ask for maxQueuedBytes in total, and further ones are rejected. If
+// New creates a Budget. Blocked RPCs may ask for maxWaitingBytes in total, and further ones are rejected. If
 // activity is not nil, long reads are paced while its value keeps changing.
 func New(limitBytes, maxWaitingBytes int64, activity func() uint64) *Budget {
 	return &Budget{

@@ -31,7 +31,7 @@ type Reservation struct {
 	reserved bool
 	// pacer is nil until size exceeds unpacedBytes.
 	pacer *pace.Pacer
-	// b.mu guards arenaBytes, partialBytes and token. partialBytes is this RPC's share of b.partialBytes.
+	// b.mu guards heldBytes, partialBytes and token. partialBytes is this RPC's share of b.partialBytes.
 	// token is the last token that this RPC acquired, and is valid only while it equals b.token.
 	heldBytes, partialBytes int64
 	token                   *largeReadToken
@@ -76,7 +76,7 @@ func (d *Reservation) GrowUpTo(maxBytes int64, sizeBytes int) error {
 	}
 	d.resolveConn()
 	d.reserved = true
-	// Reading arenaBytes without the lock is safe, because no other goroutine changes it before the RPC ends.
+	// Reading heldBytes without the lock is safe, because no other goroutine changes it before the RPC ends.
 	if err := d.b.reserve(d, min(d.size, d.b.MaxReservationBytes())-d.heldBytes); err != nil {
 		return err
 	}

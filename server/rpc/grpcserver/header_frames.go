@@ -83,7 +83,7 @@ func (r *reader) handleHeaders(id uint32) error {
 	return r.acceptStream(id, r.lookupHeader())
 }
 
-// handleStream opens a stream for a new RPC, unless its header is malformed or there are too many streams.
+// acceptStream opens a stream for a new RPC, unless its header is malformed or there are too many streams.
 func (r *reader) acceptStream(id uint32, h *requestHeader) error {
 	c := r.c
 	c.lastID = id

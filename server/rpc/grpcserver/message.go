@@ -35,7 +35,7 @@ type recvBuffer struct {
 	// still to come.
 	partial      message
 	missingBytes int
-	// window is the remaining receive window. pauseReadingBytes is the memory of the messages that the handler has
+	// window is the remaining receive window. unreadBytes is the memory of the messages that the handler has
 	// not received yet. A unary request counts until its handler returns.
 	window, unreadBytes int
 }

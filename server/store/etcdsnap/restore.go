@@ -190,7 +190,7 @@ func (c *copier) flush() error {
 // cancelCheckRows is how many rows are copied between checks of the context.
 const cancelCheckRows = 10_000
 
-// maxCopyKeys copies the keys and their history, using all CPUs. With a revision bump, it adds an empty row at
+// copyKeys copies the keys and their history, using all CPUs. With a revision bump, it adds an empty row at
 // the new revision, as etcdutl does. That row belongs to the empty key, which clients cannot use.
 func (c *copier) copyKeys(ctx context.Context, sources []rowSource, bumped bool) error {
 	if bumped {

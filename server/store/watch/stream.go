@@ -355,7 +355,7 @@ func releaseAll(items []outboxItem) {
 	}
 }
 
-// isUnbounded reports whether both the stream and its hub are still open. The caller must hold Hub.mu.
+// isOpen reports whether both the stream and its hub are still open. The caller must hold Hub.mu.
 func (s *Stream) isOpen() bool {
 	_, ok := s.hub.streams[s]
 	return ok && !s.hub.closed

@@ -12,7 +12,7 @@ const (
 	// maxPause is the longest pause. A unit of work may have been slow only because it waited for a disk or a
 	// slow client.
 	maxPause = 20 * time.Millisecond
-	// lingerTimeout is longer than a request waits for a CPU while background work occupies all of them.
+	// lingerTime is longer than a request waits for a CPU while background work occupies all of them.
 	lingerTime = 50 * time.Millisecond
 )
 

@@ -17,7 +17,7 @@ import (
 type oracle struct {
 	// groups has the per-group records, in order of group ID.
 	groups []*groupOracle
-	// defaultKeyspace is the default keyspace, and findSoftDeleted is the most recently deleted one. keyspaces
+	// defaultKeyspace is the default keyspace, and lastDeleted is the most recently deleted one. keyspaces
 	// has every keyspace that has ever existed. current has the keyspaces at the newest index, except the
 	// default one.
 	defaultKeyspace, lastDeleted *keyspace
