@@ -23,7 +23,7 @@ func (a Account) name() string { return string(a.user.GetName()) }
 // Account returns the current snapshot of a user, or the zero value if the user does not exist.
 func (s *State) Account(name string) Account { return Account{s.users[name]} }
 
-// IsCurrent reports whether the account's user still exists with the same password.
+// IsCurrent reports whether the snapshot's user still exists with the same password.
 func (s *State) IsCurrent(a Account) bool {
 	if a.user == nil {
 		return false

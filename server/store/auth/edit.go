@@ -10,7 +10,7 @@ import (
 )
 
 // edit is a mutable copy of a State. Each change stages its row immediately, so a request must finish all
-// validation before it creates an edit.
+// validation before it creates a stateEditor.
 type edit struct {
 	*State
 	b *engine.Batch

@@ -43,11 +43,11 @@ func validRange(key, end []byte) bool {
 // endsBefore reports whether s ends before o.
 func (s span) endsBefore(o span) bool { return !s.unbounded && (o.unbounded || s.to < o.to) }
 
-// spans is a sorted list of spans that neither overlap nor touch. A range is therefore covered only if a
+// spans is a sorted list of key ranges that neither overlap nor touch. A range is therefore covered only if a
 // single element covers it.
 type spans []span
 
-// merge sorts a list and joins spans that overlap or touch.
+// merge sorts a list and joins key ranges that overlap or touch.
 func merge(list []span) spans {
 	slices.SortFunc(list, func(a, b span) int { return strings.Compare(a.from, b.from) })
 	var out spans
@@ -77,7 +77,7 @@ func (list spans) cover(s span) bool {
 	return !list[i].endsBefore(s)
 }
 
-// gaps calls yield for the ranges that the spans do not cover. A nil to is unbounded.
+// gaps calls yield for the ranges that the list does not cover. A nil to is unbounded.
 func (list spans) gaps(yield func(from, to []byte) bool) {
 	from := ""
 	for _, s := range list {

@@ -9,7 +9,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// spanBytes is the memory used by a span, excluding its keys, which belong to the role.
+// spanBytes is the memory used by a keyRange, excluding its keys, which belong to the role.
 const spanBytes = 40
 
 const (
@@ -27,8 +27,8 @@ type State struct {
 	revision uint64
 	users    map[string]*authpb.User // Roles sorted
 	roles    map[string]*authpb.Role // KeyPermission sorted by key
-	// ranges holds the spans of each role, and allowed the merged spans of each user's roles. They share the
-	// memory of their keys.
+	// ranges holds the key ranges of each role, and keyRangesByUser the merged key ranges of each user's
+	// roles. They share the memory of their keys.
 	ranges  map[string]*roleRanges
 	allowed map[string]*permissions
 }

@@ -25,7 +25,7 @@ type Tokens struct {
 	mu        sync.Mutex
 	tokens    map[string]*simpleToken
 	lastSweep time.Time
-	// cleared is set once Clear was called, so that Inherit does not bring back invalidated tokens.
+	// cleared is set once Clear was called, so that InheritFrom does not bring back invalidated tokens.
 	cleared bool
 }
 
@@ -46,7 +46,7 @@ func NewTokens(ttl time.Duration, now func() time.Time) *Tokens {
 // NewSibling returns an empty set with the same TTL and clock.
 func (t *Tokens) NewSibling() *Tokens { return NewTokens(t.ttl, t.now) }
 
-// Inherit adds the tokens of another set, which must predate every change to this one.
+// InheritFrom adds the tokens of another set, which must predate every change to this one.
 func (t *Tokens) Inherit(from *Tokens) {
 	from.mu.Lock()
 	all := make(map[string]simpleToken, len(from.tokens))

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// retryInterval is how long Expired waits before it reports an expired lease again, which gives the
+// retryInterval is how long PollExpired waits before it reports an expired lease again, which gives the
 // revocation time to commit.
 const retryInterval = 3 * time.Second
 
 const (
-	// maxRequeuedPerCall limits how many renewed leases one Expired call repositions in the queue.
+	// maxRequeuedPerCall limits how many renewed leases one PollExpired call repositions in the queue.
 	maxRequeuedPerCall = 4096
 	// maxTimersStartedPerCall limits the work of startPendingTimers to a few milliseconds.
 	maxTimersStartedPerCall = 16384
@@ -19,8 +19,8 @@ const (
 
 // Promote makes this registry the primary and starts the expiry timers. Each lease gets its full TTL plus
 // extend, because this member does not know when the previous primary last renewed it. The caller also sends
-// Raft heartbeats and must not stall, so Promote starts only some timers and later Expired calls start the
-// rest.
+// Raft heartbeats and must not stall, so Promote starts only some timers and later PollExpired calls start
+// the rest.
 func (r *Registry) Promote(now time.Time, extend time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -72,7 +72,7 @@ func (r *Registry) Renew(id ID, now time.Time) (ttlSeconds int64, err error) {
 		return 0, ErrExpired
 	}
 	// Never move a deadline earlier, which would cancel the extension granted by Promote. The queue is not
-	// updated here; Expired repositions the lease when it reaches the front.
+	// updated here; PollExpired repositions the lease when it reaches the front.
 	if deadline := now.Add(e.ttl()); deadline.After(e.deadline) {
 		e.deadline = deadline
 	}
@@ -127,7 +127,7 @@ func (r *Registry) ByExpiry(now time.Time) []ID {
 	return ids
 }
 
-// remaining returns the time until the lease expires, or 0 if it has expired. A lease that Expired has
+// remaining returns the time until the lease expires, or 0 if it has expired. A lease that PollExpired has
 // reported stays expired even if the clock goes backward, because its revocation may be in flight.
 func (e *entry) remaining(now time.Time) time.Duration {
 	if e.reported {
@@ -166,9 +166,10 @@ func (r *Registry) firstDeadline(e *entry, now time.Time) time.Time {
 	return r.promotedAt.Add(e.ttl() + r.extension)
 }
 
-// Expired returns expired leases in order of expiry. Each lease costs the number of its keys, and at least 1;
-// Expired stops once the total cost, returned in keys, reaches limit. A lease that is not revoked is reported
-// again after retryInterval. Expired also starts the timers of leases granted since the last call.
+// PollExpired returns expired leases in order of expiry. Each lease costs the number of its keys, and at
+// least 1; PollExpired stops once the total cost, returned in keys, reaches limit. A lease that is not
+// revoked is reported again after retryInterval. PollExpired also starts the timers of leases granted since
+// the last call.
 //
 // It returns nothing if another call holds the lock, because its caller also sends Raft heartbeats and must
 // not block.
@@ -212,9 +213,9 @@ func (r *Registry) Expired(now time.Time, limit int) (ids []ID, keys int) {
 	return ids, keys
 }
 
-// NextExpiry returns when Expired should be called next. The time is in the past if some timer has not
-// started. It returns false if there are no leases, if the registry is not the primary, or, like Expired, if
-// another call holds the lock.
+// NextExpiry returns when PollExpired should be called next. The time is in the past if some timer has not
+// started. It returns false if there are no leases, if the registry is not the primary, or, like PollExpired,
+// if another call holds the lock.
 func (r *Registry) NextExpiry() (time.Time, bool) {
 	if !r.mu.TryRLock() {
 		return time.Time{}, false

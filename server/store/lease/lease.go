@@ -1,8 +1,8 @@
 // Package lease manages the leases of one keyspace, like etcd's lessor: their rows in the engine, their
 // attached keys and, on the leader only, their expiry timers.
 //
-// Leases and attached keys are replicated state. Package state calls Grant, Revoke, Attach and Detach while
-// applying entries, and these methods do not read the clock.
+// Leases and attached keys are replicated state. Package state calls Grant, Revoke, AttachKey and DetachKey
+// while applying entries, and these methods do not read the clock.
 //
 // Expiry timers are not replicated. On the leader, the Raft driver promotes the registry to primary, renews
 // leases, polls for expired ones and proposes their revocation, passing the current time with each call. A
@@ -48,8 +48,8 @@ type Lease struct {
 	TTLSeconds int64
 }
 
-// entry is the registry's state for one lease. deadline, checkAt, reported and heapIndex are valid only while
-// its timer runs; see Registry.timerRunning.
+// entry is the registry's state for one lease. deadline, checkAt, reportedExpired and heapIndex are valid
+// only while its timer runs; see Registry.isTimerRunning.
 type entry struct {
 	Lease
 	// order is the sequence number of the grant since startup.
@@ -59,14 +59,14 @@ type entry struct {
 
 	// deadline is when the lease expires.
 	deadline time.Time
-	// checkAt is when Expired next examines the lease: the deadline, an earlier deadline if the lease has
+	// checkAt is when PollExpired next examines the lease: the deadline, an earlier deadline if the lease has
 	// been renewed since, or the retry time if it has already been reported.
 	checkAt time.Time
-	// reported is set once Expired has reported the lease.
+	// reported is set once PollExpired has reported the lease.
 	reported bool
-	// promotion is the value of Registry.promotions when the timer was started.
+	// promotion is the value of Registry.promotionCount when the timer was started.
 	promotion uint32
-	// heapIndex is the index in Registry.queue, and listIndex the index in Registry.list.
+	// heapIndex is the index in Registry.expiryQueue, and listIndex the index in Registry.leaseList.
 	heapIndex, listIndex int32
 }
 
@@ -96,7 +96,7 @@ type Registry struct {
 
 	mu     sync.RWMutex
 	leases map[ID]*entry
-	// list holds the same leases as the map, in arbitrary order. Invariant: list[i].listIndex == i.
+	// list holds the same leases as the map, in arbitrary order. Invariant: leaseList[i].listIndex == i.
 	list []*entry
 	// granted counts the grants since startup.
 	granted uint64
@@ -105,13 +105,14 @@ type Registry struct {
 	primary bool
 	// queue holds every lease whose timer is running.
 	queue expiryQueue
-	// pendingTimers is the number of leases at the start of list whose timers may not have started since
+	// pendingTimers is the number of leases at the start of leaseList whose timers may not have started since
 	// Promote.
 	pendingTimers int
 	// unstarted holds leases granted on the primary whose timers have not started. Grant does not read the
 	// clock, so the next call that receives the time starts them.
 	unstarted map[ID]*entry
-	// promotedAt and extension are the arguments of the last Promote call, and promotions counts the calls.
+	// promotedAt and promotionTTLExtension are the arguments of the last Promote call, and promotionCount
+	// counts the calls.
 	promotedAt time.Time
 	extension  time.Duration
 	promotions uint32
@@ -259,7 +260,7 @@ func (r *Registry) remove(id ID) *entry {
 	return e
 }
 
-// Attach attaches a key to a lease.
+// AttachKey attaches a key to a lease.
 func (r *Registry) Attach(id ID, key []byte) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -274,7 +275,8 @@ func (r *Registry) Attach(id ID, key []byte) error {
 	return nil
 }
 
-// Detach detaches a key from a lease. It does nothing if the lease does not exist or the key is not attached.
+// DetachKey detaches a key from a lease. It does nothing if the lease does not exist or the key is not
+// attached.
 func (r *Registry) Detach(id ID, key []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

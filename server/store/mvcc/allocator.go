@@ -2,12 +2,13 @@ package mvcc
 
 import "go.etcd.io/etcd/api/v3/mvccpb"
 
-// allocator and copier serve many small objects for responses and events from one allocation. They never
-// reuse memory. Retaining one object retains its whole allocation, so the allocations are kept small.
+// slabAllocator and chunkedByteCopier serve many small objects for responses and events from one allocation.
+// They never reuse memory. Retaining one object retains its whole allocation, so the allocations are kept
+// small.
 
 const (
-	// copyChunkLen is the maximum size of a copier's chunk. A copy of at least separateCopyLen bytes gets its
-	// own allocation.
+	// copyChunkLen is the maximum size of a chunkedByteCopier's chunk. A copy of at least separateCopyLen
+	// bytes gets its own allocation.
 	copyChunkLen    = 16 << 10
 	separateCopyLen = copyChunkLen / 4
 	// maxSlabLen is the maximum number of key-value pairs or events in one allocation.

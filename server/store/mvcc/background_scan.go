@@ -11,8 +11,8 @@ type BackgroundScan struct {
 }
 
 // NewBackgroundScan returns a scan whose step function reads up to about maxRows rows and reports whether it
-// is done. offload hands the scan to another goroutine, which calls Step. If offload is nil, Done runs the
-// steps instead.
+// is done. offload hands the scan to another goroutine, which calls Step. If offload is nil, PollDone runs
+// the steps instead.
 func NewBackgroundScan(step func(maxRows int) (done bool, err error), offload func(*BackgroundScan)) *BackgroundScan {
 	r := &BackgroundScan{step: step, offloaded: offload != nil}
 	if r.offloaded {

@@ -31,7 +31,7 @@ func (s *Store) Changes(from Revision, to int64, fn func(at Revision, row []byte
 	if err != nil {
 		return 0, fmt.Errorf("scan revisions from %d: %w", from.Main, err)
 	}
-	if from.Main < s.OldestRetainedRev() { // a sweep raises this revision before it removes any row
+	if from.Main < s.OldestRetainedRev() { // a compaction raises this revision before it removes any row
 		return 0, ErrCompacted
 	}
 	return to, nil

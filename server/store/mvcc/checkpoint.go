@@ -58,7 +58,7 @@ func (s *Store) WriteCheckpoint(w io.WriterAt, applied func() Applied) error {
 	m := keyindex.NewCheckpointWriter(w, keyindex.CheckpointHeader{Prefix: uint32(s.prefix), Revision: s.Rev(), CompactRevision: compacted})
 	for more := true; more; {
 		s.mu.RLock()
-		// A sweep could remove the key at which Read resumes.
+		// A compaction could remove the key at which EncodeNextKeys resumes.
 		interrupted := s.CompactRev() != compacted || s.HasPendingDeletes()
 		if !interrupted {
 			more = m.Read(s.index, checkpointStepRevisions)

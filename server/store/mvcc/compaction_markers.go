@@ -8,8 +8,9 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// These are the keys of the compaction markers in engine.Meta. A marker's value is a format version (1 byte)
-// and a revision (8 bytes, big endian).
+// These are the keys in engine.Meta that store the scheduled and the finished compact revision, like etcd's
+// scheduledCompactRev and finishedCompactRev. Each value is a format version (1 byte) and a revision (8
+// bytes, big endian).
 var (
 	scheduledName = []byte("mvcc/compact-scheduled")
 	finishedName  = []byte("mvcc/compact-finished")
@@ -19,8 +20,9 @@ const markerVersion = 1
 
 // Compaction is the compaction progress of a keyspace. A negative revision means that it was never compacted.
 type Compaction struct {
-	// Scheduled is the revision of the latest compaction; older revisions cannot be read. Finished is the
-	// revision of the latest compaction that has removed all its rows. Invariant: Finished <= Scheduled.
+	// ScheduledRev is the revision of the latest compaction; older revisions cannot be read. FinishedRev is
+	// the revision of the latest compaction that has removed all its rows. Invariant: FinishedRev <=
+	// ScheduledRev.
 	Scheduled, Finished int64
 }
 
@@ -28,7 +30,7 @@ type Compaction struct {
 // because the rows of later revisions may have been compacted away.
 func (c Compaction) currentRev(last int64) int64 { return max(last, c.Scheduled, firstRevision) }
 
-// ReadCompaction reads the compaction markers of a keyspace without opening a Store.
+// ReadCompaction reads the scheduled and finished compact revisions of a keyspace without opening a Store.
 func ReadCompaction(r engine.Reader, prefix engine.Prefix) (c Compaction, err error) {
 	if c.Scheduled, err = readMarker(r, prefix, scheduledName); err != nil {
 		return Compaction{}, err
@@ -37,7 +39,7 @@ func ReadCompaction(r engine.Reader, prefix engine.Prefix) (c Compaction, err er
 	return c, err
 }
 
-// Stage adds the compaction markers to b, for an engine without an open Store.
+// Stage adds the scheduled and finished compact revisions to b, for an engine without an open Store.
 func (c Compaction) Stage(b *engine.Batch, prefix engine.Prefix) {
 	for _, m := range []struct {
 		name []byte
@@ -49,7 +51,7 @@ func (c Compaction) Stage(b *engine.Batch, prefix engine.Prefix) {
 	}
 }
 
-// readMarker returns the revision in a marker, or notCompacted if the marker does not exist.
+// readMarker returns the revision stored under the key name, or notCompacted if the key does not exist.
 func readMarker(r engine.Reader, prefix engine.Prefix, name []byte) (int64, error) {
 	v, ok, err := r.Get(engine.Meta, prefix.Key(name))
 	if err != nil {
@@ -71,7 +73,8 @@ func putMarker(b *engine.Batch, prefix engine.Prefix, name []byte, rev int64) {
 
 func (s *Store) putMarker(b *engine.Batch, name []byte, rev int64) { putMarker(b, s.prefix, name, rev) }
 
-// IsCompactionMarker reports whether an engine.Meta key, without its keyspace prefix, is a compaction marker.
+// IsCompactionMarker reports whether an engine.Meta key, without its keyspace prefix, stores the scheduled or
+// finished compact revision.
 func IsCompactionMarker(key []byte) bool {
 	return bytes.Equal(key, scheduledName) || bytes.Equal(key, finishedName)
 }

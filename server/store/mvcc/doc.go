@@ -4,7 +4,7 @@
 //
 // # Storage
 //
-// The package owns the keyspace's rows in engine.Revisions; its compaction markers, size record and large
+// The package owns the keyspace's rows in engine.Revisions; its compact revisions, size record and large
 // delete intents in engine.Meta; and the in-memory key index (package keyindex). Open rebuilds the index from
 // the rows, and OpenCheckpoint loads it from an index checkpoint.
 //
@@ -86,7 +86,7 @@ type RangeResult struct {
 	// must not be modified.
 	KVs []*mvccpb.KeyValue
 	// Encoded holds the pairs instead of KVs if EncodeTag was set. A large result continues in the buffers of
-	// More.
+	// MoreEncodedKVs.
 	Encoded []byte
 	More    [][]byte
 	// Count is the number of keys in the range, including those beyond the limit.

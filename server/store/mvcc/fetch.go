@@ -14,16 +14,16 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// fetch collects the key-value pairs of a read and loads their rows in batches. Fetches are pooled.
+// fetch collects the key-value pairs of a read and loads their rows in batches. Instances are pooled.
 type fetch struct {
-	// kvs holds the collected pairs, and pending those whose rows have not been loaded.
+	// kvs holds the collected pairs, and pendingKVs those whose rows have not been loaded.
 	kvs     []*mvccpb.KeyValue
 	pending []pendingPair
 	// expectedPairs is the number of pairs in the whole result, or 0 if unknown.
 	expectedPairs int64
 	pairs         allocator[mvccpb.KeyValue]
-	// order lists the rows of one batch in revision order, in which engines read them fastest. keys and rows
-	// are parallel to it, and keyMem backs keys.
+	// order lists the rows of one batch in revision order, in which engines read them fastest. engineKeys and
+	// loadedRows are parallel to it, and keyMem backs engineKeys.
 	order  []rowOrder
 	keyMem []byte
 	keys   [][]byte
@@ -62,7 +62,7 @@ type rowOrder struct {
 
 var fetchPool = sync.Pool{New: func() any { return new(fetch) }}
 
-// release returns the fetch to the pool.
+// release returns the rowFetcher to the pool.
 func (f *fetch) release() {
 	f.reset()
 	f.pairs, f.expectedPairs, f.copies, f.stepBytes = allocator[mvccpb.KeyValue]{}, 0, nil, 0
@@ -170,8 +170,8 @@ func (f *fetch) expectedBytes() (size int) {
 	return size
 }
 
-// loadRows loads the rows of the pending pairs. All of them exist in the engine: only a sweep removes
-// published rows, and it removes none that a pinned reader can see.
+// loadRows loads the rows of the pending pairs. All of them exist in the engine: only a compaction removes
+// published rows, and it removes none that a registered reader (see Store.pinReader) can see.
 func (s *Store) loadRows(f *fetch, reserve func(int) error) error {
 	batchRows := maxFetchBatchRows
 	if reserve != nil {
@@ -231,7 +231,7 @@ func (s *Store) loadBatch(f *fetch, batch []pendingPair, reserve func(int) error
 	}
 	clear(f.rows) // do not let the pool retain the rows
 	f.keyMem, f.keys, f.rows = f.keyMem[:0], f.keys[:0], f.rows[:0]
-	f.keyMem = slices.Grow(f.keyMem, len(batch)*(rowKeyLen+1)) // preallocate, so that the slices in keys stay valid
+	f.keyMem = slices.Grow(f.keyMem, len(batch)*(rowKeyLen+1)) // preallocate, so that the slices in engineKeys stay valid
 	for _, p := range f.order {
 		from := len(f.keyMem)
 		f.keyMem = appendRowKey(f.keyMem, s.prefix, batch[p.i].at)
@@ -297,7 +297,7 @@ func (f *fetch) copyRows(rows [][]byte) int {
 	return len(rows)
 }
 
-// sort fills f.order with the rows of the batch that still have to be loaded.
+// sort fills f.readOrder with the rows of the batch that still have to be loaded.
 func (f *fetch) sort(part []pendingPair) {
 	f.order = f.order[:0]
 	ascending := true

@@ -22,8 +22,8 @@ const maxHashes = 10
 // hashStepRows is the number of rows hashed per step, which takes about half a millisecond.
 const hashStepRows = 1024
 
-// compactionHash is the hash of the rows up to rev, taken before the compaction to rev removed any. compacted
-// is the compact revision at that time.
+// compactionHash is the hash of the rows up to rev, taken before the compaction to rev removed any.
+// prevCompactRev is the compact revision at that time.
 type compactionHash struct {
 	rev, compacted int64
 	hash           uint32
@@ -116,14 +116,14 @@ func (s *Store) storeHash(c compactionHash) {
 	s.hashes = append(s.hashes, c)
 }
 
-// hasher computes one hash incrementally. Its rows cannot disappear, because it belongs either to a pinned
-// reader or to the sweep, which waits for it.
+// hasher computes one hash incrementally. Its rows cannot disappear, because it belongs either to a
+// registered reader (see Store.pinReader) or to a compactionSweep, which waits for it.
 type hasher struct {
 	store     *Store
 	compacted int64
-	// rev is the revision to hash. Rows at or below compacted are hashed only if they are visible at keepAt.
-	// As in etcd, keepAt is rev if any key is visible at rev, and compacted otherwise. probe searches for
-	// such a key until probeDone is set.
+	// hashRev is the revision to hash. Rows at or below compactRev are hashed only if they are visible at
+	// keepAt. As in etcd, keepAt is hashRev if any key is visible at hashRev, and compactRev otherwise.
+	// visibleKeySearch searches for such a key until probeDone is set.
 	rev, keepAt int64
 	probe       walker
 	probeDone   bool
@@ -131,7 +131,7 @@ type hasher struct {
 	// freedBytes is the size of the rows that a compaction to sweepTo removes. It is not computed if sweepTo
 	// is 0.
 	sweepTo, freedBytes int64
-	// next and end bound the engine keys that remain to be hashed.
+	// nextKey and endKey bound the engine keys that remain to be hashed.
 	next, end []byte
 }
 
@@ -160,7 +160,7 @@ func (h *hasher) run(maxRows int) (done bool, err error) {
 	return h.next == nil, nil
 }
 
-// probeNextChunk searches the next chunk of the index for a key that is visible at h.rev.
+// probeNextChunk searches the next chunk of the index for a key that is visible at h.hashRev.
 func (h *hasher) probeNextChunk() {
 	x, found := h.store.index, false
 	h.store.mu.RLock()
@@ -198,7 +198,7 @@ func (h *hasher) hashRow(key, row []byte) error {
 	return nil
 }
 
-// countFreed adds a row to freedBytes if the sweep removes it.
+// countFreed adds a row to freedBytes if the compaction removes it.
 func (h *hasher) countFreed(at keyindex.Revision, key, row []byte) error {
 	var kv mvccpb.KeyValue
 	if err := DecodeRow(row, &kv); err != nil {

@@ -68,12 +68,12 @@ func (s *Store) History(from, to int64, maxBytes, largeBytes int, filter History
 type HistoryFilter struct {
 	// Keys selects the keys whose events are returned. Nil selects all keys.
 	Keys *KeySet
-	// Prev reports whether a key's events need PrevKv. If Prev is nil, none do. PrevKv is omitted if the
-	// revision before the event is compacted.
+	// NeedsPrevKV reports whether a key's events need PrevKv. If NeedsPrevKV is nil, none do. PrevKv is
+	// omitted if the revision before the event is compacted.
 	Prev func(key []byte) bool
 }
 
-// EveryKey is a HistoryFilter.Prev that requests previous values for all keys.
+// EveryKey is a HistoryFilter.NeedsPrevKV that requests previous values for all keys.
 func EveryKey([]byte) bool { return true }
 
 // historyRead is the state of one History call.
@@ -92,7 +92,7 @@ type historyRead struct {
 	lookupFrom int64
 	// next is the next revision to read.
 	next int64
-	// skippedLarge is set if revision next was left out because of its size.
+	// skippedLarge is set if revision nextRev was left out because of its size.
 	skippedLarge bool
 }
 
@@ -171,8 +171,8 @@ func (h *historyRead) dropRevision(main int64) {
 	h.rows = h.rows[:n]
 }
 
-// dropIfLarge checks whether the first n rows exceed largeBytes. If so, it drops the revision of the n-th row
-// and all later ones, and returns true.
+// dropIfLarge checks whether the first n rows exceed maxRevisionBytes. If so, it drops the revision of the
+// n-th row and all later ones, and returns true.
 func (h *historyRead) dropIfLarge(n int) bool {
 	if h.bytes+n*eventBytes <= h.largeBytes {
 		return false

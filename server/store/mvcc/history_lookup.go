@@ -33,7 +33,8 @@ func (s *Store) lookupCost(keys *KeySet) (cost int) {
 	return cost
 }
 
-// lookUp uses the index to add the matching rows of revisions from..h.next-1, without reading any other rows.
+// lookUp uses the index to add the matching rows of revisions from..h.nextRev-1, without reading any other
+// rows.
 func (h *historyRead) lookUp(from int64) error {
 	s := h.store
 	s.mu.RLock()
@@ -86,14 +87,14 @@ func (h *historyRead) fetch(changes []Revision) error {
 	return nil
 }
 
-// lookup collects the oldest changes of a set of keys in the revisions from..to. It lowers to rather than
-// collect many more than limit changes, but never splits a revision.
+// lookup collects the oldest changes of a set of keys in the revisions fromRev..toRev. It lowers toRev rather
+// than collect many more than maxChanges changes, but never splits a revision.
 type lookup struct {
 	from, to  int64
 	compacted int64
 	limit     int
-	// changes holds all changes of the visited keys in from..to. Until trim is called, it is unsorted and may
-	// include later changes. trimmedLen is its length after the last trim.
+	// changes holds all changes of the visited keys in fromRev..toRev. Until sortAndTrimToLimit is called, it
+	// is unsorted and may include later changes. trimmedLen is its length after the last trim.
 	changes    []Revision
 	trimmedLen int
 }
@@ -122,7 +123,7 @@ func (l *lookup) visit(x *keyindex.Index, id keyindex.ID) {
 			return
 		}
 		if at.Main == l.compacted && x.IsGarbage(id, at, l.compacted) {
-			continue // the sweep may have removed its row already
+			continue // the compaction may have removed its row already
 		}
 		l.changes = append(l.changes, at)
 		if i-first >= l.limit {

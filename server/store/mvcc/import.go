@@ -67,11 +67,10 @@ func (f *Importer) Add(b *engine.Batch, rows []Row, leaseChanged func(key []byte
 	return nil
 }
 
-// AttachedKeys is like Store.AttachedKeys for the rows imported so far.
+// AttachedKeys is like Store.ForEachLeasedKey for the rows imported so far.
 func (f *Importer) AttachedKeys(fn func(lease int64, key []byte)) { f.s.AttachedKeys(fn) }
 
-// Store completes the import and returns the store. It reads the compaction state from the markers in the
-// engine.
+// Store completes the import and returns the store. It reads the compaction state from the engine.
 func (f *Importer) Store() (*Store, error) {
 	c, err := ReadCompaction(f.s.engine, f.s.prefix)
 	if err != nil {

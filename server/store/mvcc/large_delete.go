@@ -72,14 +72,14 @@ func (w *Writer) beginLargeDelete(d LargeDelete, ids []keyindex.ID) {
 	w.largeDeletes = append(w.largeDeletes, d)
 }
 
-// LargeDeletes returns the large deletes of the last command, for which End returned no events.
+// LargeDeletes returns the large deletes of the last command, for which EndCommand returned no events.
 func (w *Writer) LargeDeletes() []LargeDelete { return w.largeDeletes }
 
 // HasPendingDeletes reports whether DeleteStep has tombstones left to write.
 func (s *Store) HasPendingDeletes() bool { return s.pendingDeletes.Load() > 0 }
 
 // DeleteStep writes about the given number of tombstones for large deletes, and more under write load. It
-// applies its own engine batches, so it must not be called between Store.Writer and Publish.
+// applies its own engine batches, so it must not be called between Store.BeginBatch and Publish.
 func (s *Store) DeleteStep(rows int) error {
 	if s.writer.open {
 		return errBatchOpen

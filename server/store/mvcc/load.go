@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// Loader builds an index checkpoint from rows that are being bulk-loaded into an empty engine, so that the
-// first start does not have to scan them.
+// BulkLoadIndexer builds an index checkpoint from rows that are being bulk-loaded into an empty engine, so
+// that the first start does not have to scan them.
 type Loader struct {
 	prefix engine.Prefix
 	parts  []*LoaderPart
@@ -21,12 +21,12 @@ type Loader struct {
 // LoaderPart receives the rows of one engine.Part, in order. It is not safe for concurrent use.
 type LoaderPart struct {
 	kv mvccpb.KeyValue
-	// last is the main revision of the latest row, and sizeBytes the size of all rows.
+	// lastRev is the main revision of the latest row, and sizeBytes the size of all rows.
 	last, sizeBytes int64
 	sorter          *keyindex.Sorter
 }
 
-// NewLoader returns a Loader for the keyspace with the given prefix.
+// NewLoader returns a BulkLoadIndexer for the keyspace with the given prefix.
 func NewLoader(prefix engine.Prefix) *Loader {
 	return &Loader{prefix: prefix, attached: map[int64][]byte{}}
 }

@@ -44,7 +44,7 @@ type view struct {
 	current, compacted int64
 	// staged is the writer whose rows are not in the engine yet. It is nil for reads of the published state.
 	staged *Writer
-	// before, if set, limits the read to earlier changes; see ReadPoint.
+	// readBeforeRev, if set, limits the read to earlier changes; see ReadPoint.
 	before Revision
 }
 
@@ -169,7 +169,7 @@ func (v *view) count(from, to []byte) int64 {
 
 // readRange reads a range in chunks. It must be called with Store.mu read-locked, and releases it. Dropping
 // the lock between chunks is safe: revisions up to rev are immutable, later ones are ignored, and the
-// reader's pin keeps the sweep from removing any.
+// reader's registration (see Store.pinReader) keeps compactions from removing any.
 func (v *view) readRange(f *fetch, res *RangeResult, from, to []byte, rev int64, o RangeOptions, countKnown bool) error {
 	walk := walker{from: from, to: to}
 	wantPairs := !o.CountOnly
@@ -218,7 +218,7 @@ func (v *view) readRange(f *fetch, res *RangeResult, from, to []byte, rev int64,
 // walker iterates over a range of the index in chunks of bounded length.
 type walker struct {
 	from, to []byte
-	// next backs from after the first chunk.
+	// next backs fromKey after the first chunk.
 	next []byte
 }
 

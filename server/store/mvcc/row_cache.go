@@ -26,13 +26,13 @@ const (
 )
 
 // rowCache is a FIFO cache of rows read from an on-disk engine. It needs no invalidation: the row of a
-// revision never changes, and a row that a sweep has removed is never requested, because its revision is no
-// longer in the index. It is safe for concurrent use.
+// revision never changes, and a row that a compaction has removed is never requested, because its revision is
+// no longer in the index. It is safe for concurrent use.
 type rowCache struct {
 	mu        sync.RWMutex
 	locations shardedRowTable
-	// chunks holds the rows, oldest chunk first. Chunks are numbered consecutively, and first is the number
-	// of chunks[0].
+	// chunks holds the rows, oldest chunk first. Chunks are numbered consecutively, and firstChunkNumber is
+	// the number of chunks[0].
 	chunks []rowChunk
 	first  uint32
 	// keys returns the number of keys in the store.

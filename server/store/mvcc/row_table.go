@@ -13,7 +13,7 @@ type rowTable struct {
 	// growthStagger lowers the maximum load factor by this many 256ths, so that sibling tables grow at
 	// different times.
 	growthStagger int
-	// shardBits is the number of top hash bits that select the table. home skips them.
+	// shardBits is the number of top hash bits that select the table. homeSlotIndex skips them.
 	shardBits int
 }
 

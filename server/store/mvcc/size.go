@@ -31,8 +31,8 @@ func (s *Store) RowBytes() int64 { return s.rowBytes.Load() }
 
 func (s *Store) tracksRowBytes() bool { return s.shared || !s.engine.InMemory() }
 
-// sizeRecord is the size of the rows up to revision rev, at a time when the last finished compaction was
-// finished.
+// sizeRecord is the size of the rows up to revision rev, taken when finishedCompactRev was the latest
+// finished compaction.
 type sizeRecord struct{ rev, finished, bytes int64 }
 
 func (n sizeRecord) stage(b *engine.Batch, prefix engine.Prefix) {

@@ -20,13 +20,13 @@ type Store struct {
 	// shared is set if this is one of many stores in the engine; see OpenShared.
 	shared bool
 
-	// mu guards index, published, compacted and epoch. The writer holds it for a bounded number of index
-	// changes, and a reader for a bounded number of keys. It is never held during an engine call.
+	// mu guards index, publishedRev, compactRev and readerEpoch. The writer holds it for a bounded number of
+	// index changes, and a reader for a bounded number of keys. It is never held during an engine call.
 	mu    sync.RWMutex
 	index *keyindex.Index
-	// published is the latest revision visible to readers, and compacted the oldest one that they may
+	// publishedRev is the latest revision visible to readers, and compactRev the oldest one that they may
 	// request. The writer updates both together under mu; Rev and CompactRev load them without it. Invariant:
-	// compacted <= published, and neither ever decreases.
+	// compactRev <= publishedRev, and neither ever decreases.
 	published, compacted atomic.Int64
 
 	// finished is the revision of the latest completed compaction. Only the apply goroutine writes it.
@@ -49,15 +49,16 @@ type Store struct {
 	// rowBytes is the size of the rows' keys and values; see size.go. Only the apply goroutine writes it.
 	rowBytes atomic.Int64
 
-	// hashes holds the hashes of the latest compactions, oldest first. The sweep appends to it under mu.
+	// hashes holds the hashes of the latest compactions, oldest first. A compactionSweep appends to it under
+	// mu.
 	hashes []compactionHash
 
 	// pinned counts the active readers by the epoch in which they started. A reader checks its revision
-	// against compacted or oldestRetained and pins itself without releasing mu in between. A sweep starts a
-	// new epoch and waits until the old one has no readers. All readers that run concurrently with a sweep
-	// therefore read at or above the compact revision, where the sweep removes nothing visible.
+	// against compactRev or oldestRetained and pins itself without releasing mu in between. A compactionSweep
+	// starts a new epoch and waits until the old one has no readers. All readers that run concurrently with a
+	// sweep therefore read at or above the compact revision, where the sweep removes nothing visible.
 	//
-	// Invariant: pinned[1-epoch] is 0 except while a sweep waits.
+	// Invariant: readerCountByEpoch[1-readerEpoch] is 0 except while a sweep waits.
 	pinned [2]atomic.Int64
 	epoch  int
 
@@ -278,7 +279,7 @@ func (s *Store) LeaseOf(key []byte) int64 {
 	return s.index.Lease(s.index.Find(key))
 }
 
-// pin is the registration of an active reader; see Store.pinned.
+// pin is the registration of an active reader; see Store.readerCountByEpoch.
 type pin struct{ count *atomic.Int64 }
 
 // pin registers a reader. The caller must have held mu since it validated the reader's revision. unpin needs

@@ -15,15 +15,16 @@ type sweep struct {
 	target int64
 	// olderReaders counts the active readers that started before the sweep.
 	olderReaders *atomic.Int64
-	// hashScan runs hash over all rows before any is removed; both are nil afterwards. The checksum is
+	// hashScan runs hasher over all rows before any is removed; both are nil afterwards. The checksum is
 	// discarded if the sweep was resumed after a restart, because some rows may be gone. If the store tracks
 	// its size, the scan also computes freedBytes, the size of the rows to remove.
 	hash       *hasher
 	hashScan   *BackgroundScan
 	freedBytes int64
-	// next is the key at which the sweep resumes. Keys inserted before it have only revisions above target.
+	// next is the key at which the sweep resumes. Keys inserted before it have only revisions above
+	// compactRev.
 	next []byte
-	// removed counts the rows of the key next that are already deleted from the engine. The index keeps their
+	// removed counts the rows of resumeKey that are already deleted from the engine. The index keeps their
 	// revisions until the whole key is done, because each removal from a long history copies the rest of it.
 	// No reader looks at them.
 	removed int
@@ -46,11 +47,11 @@ type removal struct {
 // remove.
 const visitsPerRow = 16
 
-var errBatchOpen = errors.New("mvcc: CompactStep or DeleteStep called while a write batch is open")
+var errBatchOpen = errors.New("mvcc: CompactStep or LargeDeleteStep called while a write batch is open")
 
 // CompactStep removes up to about maxRows rows that no read at or after CompactRev can see, and reports
-// whether none are left. It applies its own engine batch, so it must not be called between Store.Writer and
-// Publish.
+// whether none are left. It applies its own engine batch, so it must not be called between Store.BeginBatch
+// and Publish.
 //
 // Nothing is removed until all large deletes have finished, all rows have been hashed, and all reads that
 // started before the compaction have returned. offload can run the hashing on another goroutine; see

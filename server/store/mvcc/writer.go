@@ -15,9 +15,9 @@ import (
 // Writer stages the changes of one batch of commands. Rows go into the engine batch, and revisions into the
 // index, where readers ignore them until Publish.
 //
-//	w := store.Writer(b)
-//	for each command { w.Begin(); w.Put(...); rev, evs := w.End() }
-//	w.Finish(...); engine.Apply(b); w.Publish()
+//	w := store.BeginBatch(b)
+//	for each command { w.BeginCommand(); w.Put(...); rev, evs := w.EndCommand() }
+//	w.LoadPrevValues(...); engine.Apply(b); w.Publish()
 //
 // Every batch must be published; there is no rollback. After an error, the store is unusable and must be
 // reopened.
@@ -27,18 +27,18 @@ type Writer struct {
 	// base is the published revision at the start of the batch. Rows above it are staged here, and rows up to
 	// it are in the engine.
 	base int64
-	// rev and compacted are the revision and the compact revision after the completed commands. Invariant:
-	// base <= rev.
+	// rev and compactRev are the revision and the compact revision after the completed commands. Invariant:
+	// batchStartRev <= rev.
 	rev, compacted int64
 	// addedBytes is the size of the staged rows.
 	addedBytes int64
 	// sub is the number of changes made by the current command, whose revision is rev+1.
 	sub uint32
-	// open is set from Store.Writer to Publish.
+	// open is set from Store.BeginBatch to Publish.
 	open bool
 	// rows holds the staged revisions in ascending order.
 	rows []stagedRow
-	// events holds the events of the current command. It is backed by mem.events.
+	// events holds the events of the current command. It is backed by buffers.eventBuffer.
 	events []*mvccpb.Event
 	// prevs lists the previous values to load for the current command's events. It stays empty if
 	// skipPrevValues is set.
@@ -49,7 +49,7 @@ type Writer struct {
 	// limit, or 0 for none. largeDeletes holds the current command's deletes that exceeded it.
 	deleted, maxDeleted int
 	largeDeletes        []LargeDelete
-	// fetch collects the previous values that Finish loads.
+	// fetch collects the previous values that LoadPrevValues loads.
 	fetch fetch
 }
 
@@ -70,7 +70,7 @@ type WriterMemory struct {
 	key []byte
 }
 
-// maxSpareRows limits the number of slices in WriterMemory.rows.
+// maxSpareRows limits the number of slices in WriterMemory.spareRowSlices.
 const maxSpareRows = 16
 
 // stagedRow is a revision written by the current batch.
@@ -87,7 +87,7 @@ type prevRef struct {
 
 func (w *Writer) init(s *Store, m *WriterMemory) { w.s, w.mem, w.fetch = s, m, m.newPrevFetch() }
 
-// newPrevFetch returns a fetch for loading previous values.
+// newPrevFetch returns a rowFetcher for loading previous values.
 func (m *WriterMemory) newPrevFetch() fetch { return fetch{skipCache: true, copies: &m.copies} }
 
 // Writer starts a batch. The previous batch must have been published.
@@ -173,7 +173,7 @@ func (w *Writer) emit(slot *eventSlot, kind mvccpb.Event_EventType, c keyindex.C
 }
 
 // DeleteRange deletes the keys in key <= k < end, with the same conventions for end as Range, and returns
-// their number. See also Store.OnDetach.
+// their number. See also Store.OnLeaseDetach.
 func (w *Writer) DeleteRange(key, end []byte) int64 {
 	x := w.s.index // only this goroutine writes the index, so it can read without the lock
 	if len(end) == 0 {
@@ -273,8 +273,8 @@ func (w *Writer) stagedKV(at keyindex.Revision) *mvccpb.KeyValue {
 const maxPrevs = 1024
 
 // End finishes a command and returns the resulting revision and the command's events, in order. The caller
-// may retain the events but must not modify them. hasPrevs reports whether Finish will fill in their PrevKv.
-// Keys of LargeDeletes have no events.
+// may retain the events but must not modify them. hasPrevs reports whether LoadPrevValues will fill in their
+// PrevKv. Keys of LargeDeletes have no events.
 func (w *Writer) End() (rev int64, evs []*mvccpb.Event, hasPrevs bool) {
 	if w.sub == 0 {
 		return w.rev, nil, false
@@ -308,8 +308,8 @@ const (
 	maxReusedLen = 16 << 10
 )
 
-// Finish loads the previous values for the batch's events and returns the number of bytes read. If that
-// exceeds maxBytes, some values are missing. If Finish fails, the batch must not be applied.
+// LoadPrevValues loads the previous values for the batch's events and returns the number of bytes read. If
+// that exceeds maxBytes, some values are missing. If LoadPrevValues fails, the batch must not be applied.
 func (w *Writer) Finish(maxBytes int) (bytes int, err error) {
 	err = w.s.loadRows(&w.fetch, func(n int) error {
 		if bytes += n; bytes > maxBytes {
@@ -327,8 +327,8 @@ func (w *Writer) Finish(maxBytes int) (bytes int, err error) {
 
 var errReadLimit = errors.New("mvcc: read limit reached")
 
-// Compact makes rev the oldest readable revision. It only stages a marker; CompactStep removes the rows
-// later, even after a restart.
+// Compact makes rev the oldest readable revision. It only stages the scheduled compact revision; CompactStep
+// removes the rows later, even after a restart.
 func (w *Writer) Compact(rev int64) error {
 	switch {
 	case rev <= w.compacted:
@@ -341,7 +341,7 @@ func (w *Writer) Compact(rev int64) error {
 	return nil
 }
 
-var errPrevsNotLoaded = errors.New("mvcc: Publish called before Finish loaded the previous values")
+var errPrevsNotLoaded = errors.New("mvcc: Publish called before LoadPrevValues")
 
 // Publish makes the batch visible to readers. The engine must have applied it.
 func (w *Writer) Publish() {

@@ -18,7 +18,7 @@ type alarm struct {
 
 func (a alarm) proto() *pb.AlarmMember { return &pb.AlarmMember{MemberID: a.member, Alarm: a.kind} }
 
-// alarms is the immutable list of a keyspace's active alarms, sorted by compareAlarms.
+// alarmList is the immutable list of a keyspace's active alarms, sorted by compareAlarms.
 type alarms []alarm
 
 func compareAlarms(a, b alarm) int {

@@ -20,8 +20,8 @@ const (
 	// maxBatchBytes is the size beyond which a batch accepts no further entry. A command can write far more
 	// than its own length.
 	maxBatchBytes = 64 << 20
-	// maxBatchOps is the corresponding limit on changed rows. The memory engine blocks readers while it
-	// applies a batch.
+	// maxBatchOps is the number of changed rows beyond which a batch accepts no further entry. The memory
+	// engine blocks readers while it applies a batch.
 	maxBatchOps = 20_000
 	// maxPrevBytes limits how much a batch reads for the previous values of its watch events.
 	maxPrevBytes = 16 << 20
@@ -31,11 +31,11 @@ const (
 // applied index are written in one engine batch (invariant 1 in ARCHITECTURE.md). Readers see the effects
 // once the batch is written, keys first.
 //
-// If the entries do not fit into one batch, Apply applies only the first len(Outcome.Entries) of them, and
-// the caller must call it again with the rest.
+// If the entries do not fit into one batch, Apply applies only the first len(ApplyResult.EntryResults) of
+// them, and the caller must call it again with the rest.
 //
-// ErrReplay and ErrUnknownCommand leave the state unchanged. Any other error is an engine failure: the member
-// must stop, and all further calls fail.
+// ErrEntryOutOfOrder and ErrUnknownCommand leave the state unchanged. Any other error is an engine failure:
+// the member must stop, and all further calls fail.
 func (m *Machine) Apply(entries []Entry) (Outcome, error) {
 	if m.failed != nil {
 		return Outcome{}, m.failed
@@ -72,7 +72,7 @@ func (m *Machine) checkEntries(entries []Entry) error {
 //
 // An entry must start a new batch if it finishes an import, because it reads from the engine what earlier
 // entries wrote; if it changes keyspace settings, because those take effect before the batch is written; or
-// if it may undelete a keyspace (see applier.undelete).
+// if it may undelete a keyspace (see applier.markKeyspaceUndeleted).
 //
 // An entry that changes users or roles must end its batch. Readers see new keys before new auth state, and a
 // user who has lost a role must not read keys that were written later.
@@ -108,14 +108,14 @@ type batchState struct {
 	batch *engine.Batch
 	// cluster is the latest membership state, which may not be published yet.
 	cluster *cluster
-	// index and term identify the entry being applied.
+	// entryIndex and entryTerm identify the entry being applied.
 	index, term uint64
 	// keyspaceAppliers holds an applier for each non-default keyspace that the batch has commands for.
 	keyspaceAppliers []*applier
-	// created and deleted are catalog changes that are not published yet.
+	// createdKeyspaces and deletedKeyspaces are catalog changes that are not published yet.
 	created, deleted []*Keyspace
-	// softDeleted lists the keyspaces to hide from readers, and purged the soft-deleted keyspaces that were
-	// deleted permanently.
+	// softDeletedKeyspaces lists the keyspaces to hide from readers, and purgedKeyspaces the soft-deleted
+	// keyspaces that were deleted permanently.
 	softDeleted, purged []*Keyspace
 	// imported lists the keyspaces into which the current entry has imported rows.
 	imported []KeyspaceID
@@ -128,26 +128,27 @@ type batchState struct {
 type applier struct {
 	*batchState
 	k *Keyspace
-	// prefix caches Keyspace.prefix.
+	// prefix caches Keyspace.keyPrefix.
 	prefix engine.Prefix
 	leases *lease.Registry
 	w      *mvcc.Writer
 	// compacted is the latest compact revision, which may not be published yet.
 	compacted int64
-	// auth and alarms may not be published yet either.
+	// authState and alarms include the changes of this batch, which may not be published yet.
 	auth   *auth.State
 	alarms alarms
 	tokens *auth.Tokens
 	// caller is the user who issued the current command.
 	caller auth.Identity
 
-	// events holds the watch events of all revisions that the batch has created. rev is the latest revision.
+	// events holds the watch events of all revisions that the batch has created. currentRev is the latest
+	// revision.
 	events []RevisionEvents
 	rev    int64
 	// skipPrevValues omits previous values from the events.
 	skipPrevValues bool
 
-	// write and request are reused for each command, so nothing may retain them.
+	// reusedWriteTxn and reusedPutRequest are reused for each command, so nothing may retain them.
 	write   writeTxn
 	request pb.PutRequest
 	// putResponses holds preallocated responses for the next puts.

@@ -9,14 +9,14 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// BackgroundScan is a read-only scan that must finish before Step removes rows.
+// BackgroundScan is a read-only scan that must finish before BackgroundStep removes rows.
 type BackgroundScan = mvcc.BackgroundScan
 
-// Step does a bounded amount of background work, and reports whether more is left. It writes about maxRows
-// tombstones of a large delete, or removes as many rows for a compaction or a deleted keyspace.
+// BackgroundStep does a bounded amount of background work, and reports whether more is left. It writes about
+// maxRows tombstones of a large delete, or removes as many rows for a compaction or a deleted keyspace.
 //
-// Step must run on the apply goroutine. It passes long scans to offload, which runs them on another
-// goroutine. If offload is nil, Step runs them itself.
+// BackgroundStep must run on the apply goroutine. It passes long scans to offload, which runs them on another
+// goroutine. If offload is nil, BackgroundStep runs them itself.
 func (m *Machine) Step(maxRows int, offload func(*BackgroundScan)) (more bool, err error) {
 	if m.failed != nil {
 		return false, m.failed
@@ -102,17 +102,17 @@ func (m *Machine) queueBackgroundWork(k *Keyspace) {
 
 // purgeProgress tracks the removal of a deleted keyspace's rows.
 type purgeProgress struct {
-	// scan finds the next rows to delete. It owns the other fields until it is done.
+	// rowScan finds the next rows to delete. It owns the other fields until it is done.
 	scan  *BackgroundScan
 	space engine.Space
-	// next is the key at which the scan resumes, or nil for the start of the space.
+	// next is the key at which rowScan resumes, or nil for the start of engineSpace.
 	next []byte
-	// deletes is the batch that deletes the rows found by scan.
+	// deletes is the batch that deletes the rows found by rowScan.
 	deletes *engine.Batch
 }
 
-// purgeStep removes up to maxRows rows of the first keyspace in purgeQueue. After a restart it scans from the
-// first key again, skipping the deleted rows that the engine has not yet dropped.
+// purgeStep removes up to maxRows rows of the first keyspace in keyspaceIDsToPurge. After a restart it scans
+// from the first key again, skipping the deleted rows that the engine has not yet dropped.
 func (m *Machine) purgeStep(maxRows int, offload func(*BackgroundScan)) error {
 	p := &m.purging
 	if p.scan == nil {

@@ -21,11 +21,12 @@ type KeyspaceInfo struct {
 	Importing bool
 	// Group is the Raft group that stores the keys. 0 means the group that holds this catalog.
 	Group GroupID
-	// Replaces is the source keyspace if this one is the target of a move or an in-place restore (see
-	// MoveKeyspace), and 0 otherwise. In a source that has already been replaced, it is the source's own ID.
+	// ReplacesID is the ID of the source keyspace if this one is the target of a move or an in-place restore
+	// (see move.go), and 0 otherwise. In a source that has already been replaced, it is the source's own ID.
 	Replaces KeyspaceID
-	// Origin is the ID that the keyspace had before its first move, or 0 if it never moved. TermBase is added
-	// to the Raft term in responses, so that clients never see the term decrease after a move.
+	// OriginalID is the ID that the keyspace had before its first move, or 0 if it never moved.
+	// RaftTermOffset is added to the Raft term in responses, so that clients never see the term decrease
+	// after a move.
 	Origin   KeyspaceID
 	TermBase uint64
 	// FrozenFor is the ID of the move target for which the keyspace is frozen, or 0. A frozen keyspace
@@ -42,15 +43,15 @@ type KeyspaceInfo struct {
 //	"last"                 the last allocated ID (8 B)
 //	"info/" | ID (8 B)     flags (1 B) | name | quota (8 B) | requests (8 B) | watchers (8 B) | client CA
 //	"gone/" | ID (8 B)     empty: the keyspace is deleted, but not all of its rows are purged
-//	"displaced"            Machine.PlacementFence (8 B)
+//	"displaced"            Machine.MinPlacementIndex (8 B)
 //	"former/" | ID (8 B)   revision (8 B) | applied index of the deletion (8 B) | name
 //
 // Bit 0 of the flags is Importing. Each higher bit announces an optional field after the client CA, in this
 // order:
 //
 //	1  Group (4 B)
-//	2  Replaces (4 B)
-//	3  Origin (4 B) and TermBase (8 B)
+//	2  ReplacesID (4 B)
+//	3  OriginalID (4 B) and TermBase (8 B)
 //	4  FrozenFor (4 B)
 //	5  HistorySeconds (8 B), requires HostingLevel
 //	6  DeletedAt (8 B), requires SoftDeleteLevel
@@ -148,9 +149,9 @@ type catalogRows struct {
 	lastID     KeyspaceID
 	infos      []KeyspaceInfo
 	purgeQueue []KeyspaceID
-	// deletedNames records the names of deleted keyspaces.
+	// deletedByName records the names of deleted keyspaces.
 	deletedNames deletedNames
-	// placementFence is the stored value of Machine.PlacementFence.
+	// placementFence is the stored value of Machine.MinPlacementIndex.
 	placementFence uint64
 }
 
@@ -187,18 +188,19 @@ func (c *catalogRows) decodeRow(name, v *decoder) {
 // catalog is the readers' view of all keyspaces except the default one.
 type catalog struct {
 	mu sync.RWMutex
-	// names and ids include keyspaces that are still importing and have no key store yet.
+	// keyspacesByName and keyspacesByID include keyspaces that are still importing and have no key store yet.
 	names map[string]*Keyspace
 	ids   map[KeyspaceID]*Keyspace
 	// softDeleted holds the keyspaces that can still be undeleted. The map is replaced, never modified.
 	softDeleted map[KeyspaceID]*Keyspace
-	// origins indexes moved keyspaces by KeyspaceInfo.Origin.
+	// origins indexes moved keyspaces by KeyspaceInfo.OriginalID.
 	origins map[KeyspaceID]*Keyspace
-	// changes is incremented when ids or settings change, and when a keyspace is frozen or unfrozen.
+	// changes is incremented when keyspacesByID or settings change, and when a keyspace is frozen or
+	// unfrozen.
 	changes atomic.Uint64
-	// deletedNames records the names of deleted keyspaces.
+	// deletedByName records the names of deleted keyspaces.
 	deletedNames deletedNames
-	// lastDeletion is the applied index of the latest deletion in deletedNames.
+	// lastDeletion is the applied index of the latest deletion in deletedByName.
 	lastDeletion uint64
 }
 
@@ -253,14 +255,14 @@ func (k *Keyspace) Info() *KeyspaceInfo {
 	return &KeyspaceInfo{}
 }
 
-// Ready reports whether this Raft group can serve the keyspace: the group stores its keys, and no import or
-// move is writing to it.
+// IsServable reports whether this Raft group can serve the keyspace: the group stores its keys, and no import
+// or move is writing to it.
 func (k *Keyspace) Ready() bool {
 	i := k.Info()
 	return !i.Importing && i.Group == 0 && i.Replaces == 0
 }
 
-// Find returns the keyspace with the given name, or nil. The keyspace may not be Ready.
+// Find returns the keyspace with the given name, or nil. The keyspace may not be IsServable.
 func (m *Machine) Find(name string) *Keyspace { return m.catalog.find(name) }
 
 // FindID returns the keyspace with the given ID, including the default keyspace, or nil.

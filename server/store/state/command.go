@@ -116,7 +116,7 @@ func (c *Command) SizeBytes() int { return len(c.Body) + c.RewrittenBytes }
 type Result struct {
 	// Response is the etcd response, with only Revision set in its header. It is nil if Err is set.
 	Response proto.Message
-	// Deferred is set if Response still lacks key-value pairs. Call its Read method to add them.
+	// Deferred is set if Response still lacks key-value pairs. Call its CompleteResponse method to add them.
 	Deferred *DeferredReads
 	// Err wraps a sentinel error of state, mvcc, lease or auth. If it is set, the command changed nothing.
 	Err error
@@ -133,7 +133,7 @@ type Entry struct {
 	NoWaiter bool
 }
 
-// EntryResult is the outcome of one entry. Results[i] belongs to Commands[i].
+// EntryResult is the outcome of one entry. CommandResults[i] belongs to Commands[i].
 type EntryResult struct {
 	Results []Result
 	Change  ChangeResult
@@ -158,16 +158,16 @@ type RevisionEvents struct {
 	LargeDeletes []mvcc.LargeDelete
 }
 
-// Outcome is the result of one Apply call.
+// ApplyResult is the result of one Apply call.
 type Outcome struct {
-	// Entries[i] belongs to the i-th entry passed.
+	// EntryResults[i] belongs to the i-th entry passed to Apply.
 	Entries []EntryResult
 	// Events holds the events of the default keyspace, in revision order.
 	Events []RevisionEvents
 	// Rev is the latest revision of the default keyspace.
 	Rev int64
-	// Keyspaces holds the events of the other keyspaces. Deleted lists the keyspaces that were deleted or
-	// soft-deleted.
+	// EventsByKeyspace holds the events of the other keyspaces. DeletedKeyspaces lists the keyspaces that
+	// were deleted or soft-deleted.
 	Keyspaces []KeyspaceEvents
 	Deleted   []*Keyspace
 }

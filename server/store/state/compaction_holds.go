@@ -25,17 +25,17 @@ type ChangesReader struct {
 	ClusterWide bool
 }
 
-// compactionHolds delays the physical removal of compacted revisions while a change reader or a pending
+// compactionHolds delays the physical removal of compacted revisions while a change feed reader or a pending
 // response still needs them.
 type compactionHolds struct {
 	mu      sync.Mutex
 	readers []readerHold
 	// waitingSince is when the pending compaction was first delayed. The apply goroutine owns it.
 	waitingSince time.Time
-	// responses holds, oldest first, the responses whose DeferredReads.Read may not have started. The apply
-	// goroutine owns the slice.
+	// responses holds, oldest first, the responses whose DeferredReads.CompleteResponse may not have started.
+	// The apply goroutine owns the slice.
 	responses []*responseHold
-	// activeReads counts the DeferredReads.Read calls in progress.
+	// activeReads counts the DeferredReads.CompleteResponse calls in progress.
 	activeReads atomic.Int64
 }
 
@@ -123,7 +123,7 @@ func (k *Keyspace) compactionDelayed() bool {
 	s, now := &k.holds, time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	forResponses := s.waitsForResponse(to, now) || s.activeReads.Load() > 0 // order matters: Read increments activeReads before it sets started
+	forResponses := s.waitsForResponse(to, now) || s.activeReads.Load() > 0 // order matters: CompleteResponse increments activeReads before it sets readStarted
 	if !forResponses && !slices.ContainsFunc(s.readers, func(o readerHold) bool { return o.fromRev < to && now.Before(o.expiresAt) }) {
 		return false
 	}

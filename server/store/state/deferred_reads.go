@@ -50,7 +50,7 @@ type DeferredReads struct {
 	reads []deferredRead
 	// changed is set if the command created a revision.
 	changed bool
-	// hold delays compactions until Read starts.
+	// hold delays compactions until CompleteResponse starts.
 	hold *responseHold
 }
 
@@ -109,8 +109,9 @@ func (g reservingReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.Range
 	return g.reader.Range(key, end, o)
 }
 
-// readForResponse adds the result of a range read to a response, or defers the read to DeferredReads.Read if
-// the batch's budget is used up. It reads nothing if no client waits for the response.
+// readForResponse adds the result of a range read to a response, or defers the read to
+// DeferredReads.CompleteResponse if the batch's budget is used up. It reads nothing if no client waits for
+// the response.
 func (c *writeTxn) readForResponse(r *pb.RangeRequest, into proto.Message) error {
 	a := &c.reads
 	if a.noWaiter {

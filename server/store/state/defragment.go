@@ -27,7 +27,7 @@ func (m *Machine) Defragment() error {
 
 // compactionSignal lets other goroutines wait until compactions have removed their rows.
 type compactionSignal struct {
-	// pending is the last value passed to set. The apply goroutine owns it.
+	// pending is the last value passed to setPending. The apply goroutine owns it.
 	pending bool
 
 	mu sync.Mutex

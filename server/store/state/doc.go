@@ -20,7 +20,7 @@
 //
 // # Concurrency
 //
-// One goroutine, the apply goroutine, calls Apply and Step. Step does bounded background work between
-// batches: compaction, large deletes and the purging of deleted keyspaces. Any goroutine may read the
-// published state.
+// One goroutine, the apply goroutine, calls Apply and BackgroundStep. BackgroundStep does bounded background
+// work between batches: compaction, large deletes and the purging of deleted keyspaces. Any goroutine may
+// read the published state.
 package state

@@ -11,9 +11,9 @@ import (
 )
 
 // When a new cluster is forced from one member, that member's other Raft groups may be ahead of its first
-// group. They may then hold keyspaces that are missing from the first group's catalog, and refer to
-// first-group indexes that do not exist. No other member can supply the missing entries, so this file
-// reconciles the groups locally.
+// group (FirstGroup, which holds the keyspace catalog). They may then hold keyspaces that are missing from
+// the first group's catalog, and refer to first-group indexes that do not exist. No other member can supply
+// the missing entries, so this file reconciles the groups locally.
 
 // MissedKeyspaces returns the keyspaces of another Raft group that are missing from the catalog of m, the
 // first group. It omits unfinished imports.
@@ -159,8 +159,8 @@ func (m *Machine) groupOf(k *Keyspace, others []*Machine) *Machine {
 	return nil
 }
 
-// sourceResumed reports whether the source keyspace id was used again after target was opened to replace it,
-// which means that the move or restore was aborted.
+// isMoveSourceResumed reports whether the source keyspace id was used again after target was opened to
+// replace it, which means that the move or restore was aborted.
 func (m *Machine) sourceResumed(id KeyspaceID, target *Keyspace) bool {
 	source := m.FindID(id)
 	switch {
@@ -171,7 +171,7 @@ func (m *Machine) sourceResumed(id KeyspaceID, target *Keyspace) bool {
 	case target.group == m.group: // the freeze came earlier in the same Raft log, so it has been lifted
 		return true
 	}
-	// If this member merely missed the freeze, the target has the newer writes.
+	// If this member only missed the command that froze the source, the target has the newer writes.
 	return source.kv != nil && source.kv.Rev() > target.kv.Rev()
 }
 
@@ -246,7 +246,8 @@ func (m *Machine) skipIDs(last KeyspaceID) error {
 	return nil
 }
 
-// lowerPlacementFence makes the group accept placements again after the first group has fallen back to index.
+// lowerMinPlacementIndex makes the group accept keyspace placements again after forcing a new cluster has
+// rolled the first Raft group back to index.
 func (m *Machine) lowerPlacementFence(index uint64) error {
 	if m.placementFence.Load() <= index {
 		return nil
@@ -254,7 +255,7 @@ func (m *Machine) lowerPlacementFence(index uint64) error {
 	b := engine.NewBatch()
 	putPlacementFence(b, m.prefix, index)
 	if err := m.engine.Apply(b); err != nil {
-		return fmt.Errorf("reset the placement fence to index %d of the first Raft group: %w", index, err)
+		return fmt.Errorf("reset the minimum index for keyspace placements to index %d of the first Raft group: %w", index, err)
 	}
 	m.placementFence.Store(index)
 	return nil

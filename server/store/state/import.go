@@ -53,7 +53,7 @@ func (d *decoder) rows() []mvcc.Row {
 	return rows
 }
 
-// MetaRows converts a batch of puts to engine.Meta into rows for ImportChunk.Meta.
+// MetaRows converts a batch of puts to engine.Meta into rows for ImportChunk.MetadataRows.
 func MetaRows(b *engine.Batch) (rows []mvcc.Row, err error) {
 	return rows, b.Each(func(op engine.Op) error {
 		if op.Kind != engine.OpPut || op.Space != engine.Meta {

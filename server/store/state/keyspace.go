@@ -41,11 +41,12 @@ type Keyspace struct {
 	compactionPauses atomic.Int32
 	// holds delays compactions for a limited time; see HoldChanges.
 	holds compactionHolds
-	// countedBytes is this keyspace's share of groupState.keyspaceBytes. The apply goroutine owns it.
+	// countedBytes is this keyspace's share of groupState.nonDefaultKeyspaceBytes. The apply goroutine owns
+	// it.
 	countedBytes int64
 	// applierIndex is the position of the keyspace's applier in batchState.keyspaceAppliers, if the batch has
-	// commands for it. workQueued is set while the keyspace is in Machine.workQueue. The apply goroutine owns
-	// both.
+	// commands for it. inBackgroundQueue is set while the keyspace is in Machine.backgroundWorkQueue. The
+	// apply goroutine owns both.
 	applierIndex int
 	workQueued   bool
 	// softDeleteIndex is the Raft index of the soft deletion, or 0 if there was none since startup. The apply

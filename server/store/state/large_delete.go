@@ -12,21 +12,22 @@ import (
 )
 
 const (
-	// maxDeletedKeys is the default of Options.MaxDeletedKeys. Writing this many tombstones takes a few
-	// milliseconds.
+	// maxDeletedKeys is the default of Options.MaxTombstonesPerBatch. Writing this many tombstones takes a
+	// few milliseconds.
 	maxDeletedKeys = 4096
 	// DeleteRetryInterval is the delay before retrying a read that failed with mvcc.ErrDeletePending.
 	DeleteRetryInterval = 10 * time.Millisecond
 )
 
 // RetryWhileDeleting calls read until it no longer fails with mvcc.ErrDeletePending. The apply goroutine must
-// keep calling Step in the meantime.
+// keep calling BackgroundStep in the meantime.
 func (k *Keyspace) RetryWhileDeleting(ctx context.Context, read func() error) error {
 	for {
 		if err := read(); !errors.Is(err, mvcc.ErrDeletePending) {
 			return err
 		}
-		// The large delete never finishes if the keyspace is deleted or the engine is closed.
+		// The large delete never finishes if the keyspace is deleted or the engine is closed, so stop
+		// retrying in both cases.
 		if k.IsDeleted() {
 			return ErrKeyspaceNotFound
 		}
@@ -42,7 +43,7 @@ func (k *Keyspace) RetryWhileDeleting(ctx context.Context, read func() error) er
 }
 
 // FinishDeletes writes all outstanding tombstones of large deletes. It is for callers that use Apply without
-// Step.
+// BackgroundStep.
 func (m *Machine) FinishDeletes() error {
 	for _, k := range slices.Concat([]*Keyspace{m.Keyspace}, m.Keyspaces(), m.SoftDeleted()) {
 		for k.HasKeys() && k.kv.HasPendingDeletes() {

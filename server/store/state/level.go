@@ -32,7 +32,7 @@ const (
 	// SettingsLevel adds KindKeyspaceChange.
 	SettingsLevel Level = 5
 	// HostingLevel adds features for hosted control planes: in-place restore of a keyspace, revisions that
-	// continue when the name of a deleted keyspace is reused, and KeyspaceSettings.HistorySeconds.
+	// continue when the name of a deleted keyspace is reused, and KeyspaceSettings.HistoryRetentionSeconds.
 	HostingLevel Level = 6
 	// SoftDeleteLevel adds soft-deleted keyspaces.
 	SoftDeleteLevel Level = 7
@@ -60,8 +60,8 @@ type MemberLevel struct {
 	Member Member
 	// Version is the member's MetaStore version, or empty if the member does not report it.
 	Version string
-	// Level is the highest feature level that the member supports. It is 0 if the member did not respond; Err
-	// gives the reason.
+	// MaxSupportedLevel is the highest feature level that the member supports. It is 0 if the member did not
+	// respond; Err gives the reason.
 	Level Level
 	// Initial is the highest feature level that the member accepts without an explicit upgrade. 0 means
 	// FirstLevel.

@@ -27,17 +27,17 @@ type Options struct {
 	FirstGroupMachine func() *Machine
 	// Leases is notified of lease grants, renewals and revocations. It may be nil.
 	Leases lease.Observer
-	// Checkpoint is an optional index checkpoint from WriteCheckpoint, possibly of an earlier state. Only
-	// Open reads it. If OnCheckpoint is set, Open calls it with the reason why the checkpoint is unusable, or
-	// with nil if it was used.
+	// IndexCheckpoint is an optional index checkpoint from WriteCheckpoint, possibly of an earlier state.
+	// Only Open reads it. If OnCheckpoint is set, Open calls it with the reason why the checkpoint is
+	// unusable, or with nil if it was used.
 	Checkpoint   io.Reader
 	OnCheckpoint func(error)
 	// ReadBudgetBytes is approximately how much the commands of one batch may read for their responses.
-	// Further reads are returned in Result.Deferred. The default is defaultReadBudgetBytes.
+	// Further reads are returned in CommandResult.DeferredReads. The default is defaultReadBudgetBytes.
 	ReadBudgetBytes int
 	// MaxDeletedKeys is approximately how many tombstones one batch writes for the range deletes and lease
-	// revocations of a keyspace. Step writes the tombstones of further deletes. Responses do not depend on
-	// this limit. The default is maxDeletedKeys.
+	// revocations of a keyspace. BackgroundStep writes the tombstones of further deletes. Responses do not
+	// depend on this limit. The default is maxDeletedKeys.
 	MaxDeletedKeys int
 }
 
@@ -46,7 +46,7 @@ type SweepStats struct {
 	Sweeps, Rows uint64
 }
 
-// Machine is the state machine of one Raft group. Apply, Step and Bootstrap must be called from one
+// Machine is the state machine of one Raft group. Apply, BackgroundStep and Bootstrap must be called from one
 // goroutine, the apply goroutine. Unless noted otherwise, the other methods may run concurrently and see the
 // published state.
 type Machine struct {
@@ -70,21 +70,22 @@ type Machine struct {
 
 	// The apply goroutine owns all remaining fields.
 	//
-	// byID holds the non-default keyspaces, importing those of them with an import in progress, and
-	// softDeleted those that can be undeleted. lastID is the last allocated keyspace ID.
+	// keyspacesByID holds the non-default keyspaces, softDeletedByID those that can be undeleted, and
+	// importersByKeyspace the state of each import in progress. lastKeyspaceID is the last allocated keyspace
+	// ID.
 	byID        map[KeyspaceID]*Keyspace
 	softDeleted map[KeyspaceID]*Keyspace
 	importing   map[KeyspaceID]*importer
 	lastID      KeyspaceID
-	// purgeQueue lists the deleted keyspaces that still have rows, and purging is the progress on the first
-	// of them. workQueue lists the keyspaces of byID with unfinished compactions or large deletes. sweepStats
-	// sums up their compactions.
+	// keyspaceIDsToPurge lists the deleted keyspaces that still have rows, and purgeProgress is the progress
+	// on the first of them. backgroundWorkQueue lists the keyspaces with unfinished compactions or large
+	// deletes. compactionStats sums up their compactions.
 	purgeQueue []KeyspaceID
 	purging    purgeProgress
 	workQueue  []*Keyspace
 	sweepStats SweepStats
 
-	// batch, batchState and applier are reused by each Apply call.
+	// reusedEngineBatch, batchState and applier are reused by each Apply call.
 	batch      *engine.Batch
 	batchState batchState
 	applier    applier

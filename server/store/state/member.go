@@ -57,7 +57,7 @@ type MemberChange struct {
 	Kind   MemberChangeKind
 	Member Member
 	// MaxLearners is the proposer's configured limit on learners, which an AddLearner must not exceed. 0
-	// means the constant MaxLearners, and a negative value allows no learners.
+	// means DefaultMaxLearners, and a negative value allows no learners.
 	MaxLearners int32
 }
 

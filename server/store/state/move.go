@@ -15,14 +15,14 @@ import (
 
 // A keyspace moves to another Raft group by being copied into a target keyspace with a new ID:
 //
-//	MoveKeyspace      first group:  creates the target, which is not usable yet
-//	ImportRows        target group: copies rows while the source stays in use
-//	FreezeKeyspace    source group: the source stops accepting writes
-//	ImportRows        target group: copies the remaining rows
-//	FinishImport      target group: opens the target
-//	SwitchKeyspace    first group:  the target takes over the name, and the source is deleted
+//	KindKeyspaceMove    first group:  creates the target, which is not usable yet
+//	KindImportRows      target group: copies rows while the source stays in use
+//	KindKeyspaceFreeze  source group: the source stops accepting writes
+//	KindImportRows      target group: copies the remaining rows
+//	KindImportFinish    target group: opens the target
+//	KindKeyspaceSwitch  first group:  the target takes over the name, and the source is deleted
 //
-// Until the last step, AbortImport can delete the target. The leader of the source group then notices the
+// Until the last step, KindImportAbort can delete the target. The leader of the source group then notices the
 // deletion and unfreezes the source.
 
 // MoveKeyspace returns the command that creates the target of a keyspace move. The body is the keyspace ID
@@ -32,16 +32,17 @@ func MoveKeyspace(id KeyspaceID, to GroupID) Command {
 }
 
 // SwitchKeyspace returns the command that replaces a source keyspace with its target. The body is the
-// target's ID (4 bytes) and KeyspaceInfo.TermBase (8 bytes), both big endian.
+// target's ID (4 bytes) and KeyspaceInfo.RaftTermOffset (8 bytes), both big endian.
 func SwitchKeyspace(target KeyspaceID, termBase uint64) Command {
 	return Command{Kind: KindKeyspaceSwitch, Body: binary.BigEndian.AppendUint64(appendID(nil, target), termBase)}
 }
 
-// termSlack exceeds the number of elections that can plausibly happen during a switch.
+// termSlack exceeds the number of elections that can plausibly happen while a moved keyspace is switched to
+// its target Raft group.
 const termSlack = 100
 
-// TermBase returns the KeyspaceInfo.TermBase for a target keyspace, given the highest term that clients may
-// have seen and the current term of the target group.
+// TermBase returns the KeyspaceInfo.RaftTermOffset for a target keyspace, given the highest term that clients
+// may have seen and the current term of the target group.
 func TermBase(seenTerm, targetTerm uint64) uint64 {
 	return max(seenTerm+termSlack, targetTerm) - targetTerm
 }
@@ -80,7 +81,7 @@ func (m *Machine) FindByOrigin(origin KeyspaceID) *Keyspace {
 	return m.catalog.findByOrigin(origin)
 }
 
-// findByOrigin implements Machine.FindByOrigin. The caller must hold mu.
+// findByOrigin implements Machine.KeyspaceByOriginalID. The caller must hold mu.
 func (c *catalog) findByOrigin(origin KeyspaceID) *Keyspace {
 	if k := c.origins[origin]; k != nil {
 		return k
@@ -131,7 +132,7 @@ func (a *applier) addTarget(source *Keyspace, in GroupID) (proto.Message, error)
 	return &pb.StatusResponse{Header: a.header()}, nil
 }
 
-// targetOf is like Machine.Target, but also finds a target created by the current batch.
+// targetOf is like Machine.ReplacementKeyspace, but also finds a target created by the current batch.
 func (a *applier) targetOf(source KeyspaceID) *Keyspace {
 	for _, k := range a.m.byID {
 		if k.Info().Replaces == source {

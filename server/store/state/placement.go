@@ -11,10 +11,10 @@ import (
 )
 
 // The first group's catalog decides which Raft group a keyspace is placed in. The creator of the keyspace
-// then proposes PlaceKeyspace to that group; after a crash, the group's leader does. A leader may act on a
-// stale view of the first group, so placement commands carry the first group's applied index at which they
-// were decided. The group rejects placements older than its placement fence, so a removed keyspace cannot
-// reappear.
+// then proposes KindKeyspacePlace to that group; after a crash, the group's leader does. A leader may act on
+// a stale view of the first group, so placement commands carry the first group's applied index at which they
+// were decided. The group rejects placements decided before its Machine.MinPlacementIndex, so a removed
+// keyspace cannot reappear.
 
 // PlaceKeyspace returns the command that creates a keyspace of the first group's catalog in the Raft group
 // that stores it. at is the first group's applied index at which the entry was read. The body is at (8
@@ -33,7 +33,7 @@ func PlaceKeyspace(at uint64, i *KeyspaceInfo) Command {
 // deleted it. The body is at and the ID, as for PlaceKeyspace.
 //
 // The group cannot verify this, because it does not know the first group's state. The proposer must check
-// that Machine.Deleted is true in the first group; once true, it stays true.
+// that Machine.IsPermanentlyDeleted is true in the first group; once true, it stays true.
 func RemovePlacement(at uint64, id KeyspaceID) Command {
 	return Command{Kind: KindPlacementRemove, Body: appendID(binary.BigEndian.AppendUint64(nil, at), id)}
 }

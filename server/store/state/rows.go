@@ -108,8 +108,8 @@ func putAlarm(b *engine.Batch, prefix engine.Prefix, a alarm, on bool) {
 // storedState is the decoded content of the state rows.
 type storedState struct {
 	index, term uint64
-	// rev is the latest revision at index, or 0 if it was not recorded. If the MVCC rows end before rev, data
-	// has been lost.
+	// rev is the latest revision at appliedIndex, or 0 if it was not recorded. If the MVCC rows end before
+	// rev, data has been lost.
 	rev     int64
 	cluster cluster
 	alarms  alarms

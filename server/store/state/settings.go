@@ -14,7 +14,7 @@ import (
 type KeyspaceSettings struct {
 	// QuotaBytes limits the total size of the keyspace's rows.
 	QuotaBytes int64
-	// RequestsPerSecond and Watchers are per-member limits.
+	// RequestsPerSecond and MaxWatchers are per-member limits.
 	RequestsPerSecond, Watchers int64
 	// HistorySeconds is how long overwritten and deleted values are retained. It requires HostingLevel.
 	HistorySeconds int64
@@ -67,7 +67,7 @@ func (c SettingsChange) ApplyTo(s KeyspaceSettings) KeyspaceSettings {
 	return s
 }
 
-// These flags mark the presence of SettingsChange.ClientCA and SettingsChange.HistorySeconds.
+// These flags mark the presence of SettingsChange.ClientCA and SettingsChange.HistoryRetentionSeconds.
 const (
 	flagChangeClientCA = 8
 	flagChangeHistory  = 16

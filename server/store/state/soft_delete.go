@@ -18,14 +18,14 @@ import (
 // its name is free and its leases do not expire, but it stays in memory and in the engine. If the keyspace is
 // placed in another Raft group, each command in the first group is followed by one there:
 //
-//	            first group          the keyspace's group
-//	delete      SoftDeleteKeyspace   SoftDeletePlacement
-//	undelete    UndeleteKeyspace     PlaceKeyspace
-//	purge       PurgeKeyspace        RemovePlacement
+//	            first group              the keyspace's group
+//	delete      KindKeyspaceSoftDelete   KindPlacementSoftDelete
+//	undelete    KindKeyspaceUndelete     KindKeyspacePlace
+//	purge       KindKeyspacePurge        KindPlacementRemove
 
 // SoftDeleteKeyspace returns the command that soft-deletes a keyspace. The body is the ID (4 bytes), the
-// latest revision for Keyspace.RevisionBumpChunk (8 bytes) and KeyspaceInfo.DeletedAt (8 bytes), all big
-// endian.
+// latest revision for Keyspace.RevisionBumpChunk (8 bytes) and KeyspaceInfo.DeletedAtUnixMillis (8 bytes),
+// all big endian.
 func SoftDeleteKeyspace(id KeyspaceID, rev int64, now time.Time) Command {
 	b := binary.BigEndian.AppendUint64(appendID(nil, id), uint64(rev))
 	return Command{Kind: KindKeyspaceSoftDelete, Body: binary.BigEndian.AppendUint64(b, uint64(now.UnixMilli()))}
@@ -39,7 +39,7 @@ func UndeleteKeyspace(id KeyspaceID, name string) Command {
 
 // SoftDeletePlacement returns the command that soft-deletes a keyspace in the Raft group that stores it. i is
 // the first group's catalog entry, read at applied index at. The body is at (8 bytes), the ID (4 bytes) and
-// KeyspaceInfo.DeletedAt (8 bytes), all big endian.
+// KeyspaceInfo.DeletedAtUnixMillis (8 bytes), all big endian.
 func SoftDeletePlacement(at uint64, i *KeyspaceInfo) Command {
 	b := appendID(binary.BigEndian.AppendUint64(nil, at), i.ID)
 	return Command{Kind: KindPlacementSoftDelete, Body: binary.BigEndian.AppendUint64(b, uint64(i.DeletedAt))}
@@ -47,7 +47,7 @@ func SoftDeletePlacement(at uint64, i *KeyspaceInfo) Command {
 
 // PurgeKeyspace returns the command that permanently deletes the soft-deleted keyspace with the catalog entry
 // i. It has no effect if the keyspace was undeleted and deleted again in the meantime. The body is the ID (4
-// bytes) and KeyspaceInfo.DeletedAt (8 bytes), both big endian.
+// bytes) and KeyspaceInfo.DeletedAtUnixMillis (8 bytes), both big endian.
 func PurgeKeyspace(i *KeyspaceInfo) Command {
 	return Command{Kind: KindKeyspacePurge, Body: binary.BigEndian.AppendUint64(appendID(nil, i.ID), uint64(i.DeletedAt))}
 }
@@ -104,8 +104,8 @@ func (m *Machine) IsLiveOrSoftDeleted(origin KeyspaceID) bool {
 	return false
 }
 
-// setSoftDeleted publishes the soft-deleted keyspaces. It must run before they are removed from ids, so that
-// Machine.Deleted always finds them in one of the two maps.
+// setSoftDeleted publishes the soft-deleted keyspaces. It must run before they are removed from
+// keyspacesByID, so that Machine.IsPermanentlyDeleted always finds them in one of the two maps.
 func (c *catalog) setSoftDeleted(all map[KeyspaceID]*Keyspace) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -128,7 +128,8 @@ func (a *applier) softDeleteKeyspace(k *Keyspace, d *decoder) error {
 		a.dropKeyspace(k)
 		return nil
 	}
-	// Abort any move or restore, which must not complete after an undelete.
+	// Abort any move or in-place restore of the keyspace, so that it cannot complete after the keyspace is
+	// undeleted.
 	if target := a.targetOf(k.id); target != nil {
 		a.dropKeyspace(target)
 	}
@@ -254,7 +255,7 @@ func (a *applier) purgeKeyspace(body []byte) (proto.Message, error) {
 	return &pb.StatusResponse{Header: a.header()}, nil
 }
 
-// dropSoftDeleted deletes a retired keyspace for good. Its rows are removed later.
+// dropSoftDeletedKeyspace permanently deletes a soft-deleted keyspace. Its rows are purged in the background.
 func (a *applier) dropSoftDeleted(k *Keyspace) {
 	delete(a.m.softDeleted, k.id)
 	a.stagePurge(k.id)

@@ -22,8 +22,8 @@ const (
 	standaloneBit = 1 << 31
 )
 
-// ref addresses a block in an arena. It is chunk << arenaChunkBits | offset in units, or standaloneBit | the
-// index of a standalone block. 0 is the nil ref.
+// arenaRef addresses a block in an arena. It is chunk << arenaChunkBits | offset in units, or standaloneBit |
+// the index of a standalone block. 0 is the nil reference.
 type ref uint32
 
 // arena allocates byte blocks from large chunks, so that millions of keys are only a few objects for the

@@ -96,7 +96,7 @@ func decodeCheckpointHeader(b []byte) (h CheckpointHeader, err error) {
 // blockWriter writes the blocks and the trailer of a checkpoint.
 type blockWriter struct {
 	w io.Writer
-	// block is the block being filled, including space for its header. last is the last key in it.
+	// block is the block being filled, including space for its header. lastKey is the last key in it.
 	block, last []byte
 	sum         uint32
 }
@@ -117,7 +117,8 @@ func (w *blockWriter) writeKey(k *keyEntry) error {
 	return w.add(nil, true)
 }
 
-// beginKey appends a key without its older revisions to part, which the caller later passes to add.
+// beginKey appends a key without its older revisions to part, which the caller later passes to
+// appendEncodedKeys.
 func (w *blockWriter) beginKey(part []byte, k *keyEntry, older int) []byte {
 	part = k.appendNewest(part, w.last, older)
 	w.last = append(w.last[:0], k.key...)

@@ -10,7 +10,7 @@ import (
 type keyEntry struct {
 	key    []byte
 	newest Revision
-	// created, version and lease are set for a live key.
+	// createRev, version and lease are set for a live key.
 	created, version, lease int64
 	// older holds the other revisions, in descending order.
 	older []Revision

@@ -1,12 +1,12 @@
 package keyindex
 
-// linker inserts the keys that a checkpointReader has stored into the tree and the hash table. That is two
-// fifths of the work of loading a checkpoint, so it runs on its own goroutine.
+// linker inserts the keys that a checkpointReader has stored into the tree and the hash table. That is about
+// 40% of the work of loading a checkpoint, so it runs on its own goroutine.
 type linker struct {
 	index *Index
 	build treeBuilder
-	// batches delivers the keys in order, and spare returns their slices to the reader. done is closed when
-	// the goroutine exits.
+	// batches delivers the keys in order, and recycledSliceCh returns their slices to the reader. doneCh is
+	// closed when the goroutine exits.
 	batches chan linkBatch
 	spare   chan []hashedKey
 	done    chan struct{}
@@ -15,7 +15,7 @@ type linker struct {
 // maxLinkBatches is the maximum number of batches in flight.
 const maxLinkBatches = 4
 
-// linkBatch is a list of stored keys to link.
+// linkBatch is a list of stored keys to insert into the tree and the hash table.
 type linkBatch struct {
 	links []hashedKey
 	// keys is a shallow copy of the key table that includes these keys. The reader keeps appending to the
@@ -64,7 +64,7 @@ func (l *linker) end() {
 	l.index.tree.keys = &l.index.keys
 }
 
-// finish completes the tree and the hash table. It must be called after end.
+// finish completes the tree and the hash table. It must be called after closeAndWait.
 func (l *linker) finish() {
 	l.build.finish()
 	for l.index.Len() > int(l.index.table.n) { // only with more than maxExpectedKeys keys

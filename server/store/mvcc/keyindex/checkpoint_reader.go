@@ -47,7 +47,7 @@ type checkpointReader struct {
 	index *Index
 	r     io.Reader
 	h     CheckpointHeader
-	// offset is the start of the next block. keys counts the keys read so far.
+	// offset is the start of the next block. readKeyCount counts the keys read so far.
 	offset int64
 	keys   uint64
 	sum    uint32
@@ -55,7 +55,7 @@ type checkpointReader struct {
 	key    keyEntry
 	// unstored holds the most recently read keys, whose bytes are stored once they fill a leaf.
 	unstored sortedKeys
-	// links holds the keys not yet sent to the linker. The last of them are also in unstored.
+	// links holds the keys not yet sent to the inserter. The last of them are also in pendingLeafKeys.
 	links  []hashedKey
 	linker *linker
 }
@@ -89,7 +89,7 @@ func (r *checkpointReader) readBlocks() error {
 	return nil
 }
 
-// sendToLinker passes the keys whose bytes are stored to the linker.
+// sendToLinker passes the keys whose bytes are stored to the inserter.
 func (r *checkpointReader) sendToLinker() {
 	n := len(r.links) - len(r.unstored.ids)
 	left := append(<-r.linker.spare, r.links[n:]...)
@@ -161,7 +161,7 @@ func (r *checkpointReader) readKey(d *entryDecoder) bool {
 	return true
 }
 
-// store stores the bytes of the unstored keys, which all belong to one leaf.
+// store stores the bytes of pendingLeafKeys, which all belong to one leaf.
 func (r *checkpointReader) store() {
 	r.index.keys.storeSorted(&r.unstored)
 	r.unstored.reset()

@@ -15,15 +15,15 @@ type CheckpointWriter struct {
 	RequiredRev int64
 
 	w io.WriterAt
-	// out buffers complete blocks, which are to be written at offset.
+	// out buffers complete blocks, which are to be written at fileOffset.
 	out    bytes.Buffer
 	offset int64
 	blocks *blockWriter
 	key    keyEntry
-	// part holds the output of Read until Write consumes it.
+	// part holds the output of EncodeNextKeys until WriteEncodedKeys consumes it.
 	part []byte
-	// next is the key at which Read resumes. If Read stopped within that key, olderLeft is the number of its
-	// oldest revisions still to read, and newerMain is the main revision read last.
+	// next is the key at which EncodeNextKeys resumes. If EncodeNextKeys stopped within that key, olderLeft
+	// is the number of its oldest revisions still to read, and newerMain is the main revision read last.
 	next      []byte
 	olderLeft int
 	newerMain int64
@@ -37,7 +37,7 @@ func NewCheckpointWriter(w io.WriterAt, h CheckpointHeader) *CheckpointWriter {
 }
 
 // Read encodes up to n revisions of the index and reports whether more remain. The index must not change
-// during the call. The caller must then call Write, which does the slow work.
+// during the call. The caller must then call WriteEncodedKeys, which does the slow work.
 func (m *CheckpointWriter) Read(x *Index, n int) (more bool) {
 	x.Ascend(m.next, nil, func(id ID, _ bool) bool {
 		blockEnds := m.olderLeft == 0 && len(m.blocks.block)+len(m.part) >= checkpointBlockBytes
@@ -79,7 +79,7 @@ func (m *CheckpointWriter) readKey(x *Index, id ID, n int) int {
 	return n
 }
 
-// Write writes the output of the preceding Read.
+// Write writes the output of the preceding EncodeNextKeys.
 func (m *CheckpointWriter) Write() error {
 	err := m.blocks.add(m.part, m.olderLeft == 0)
 	m.part = m.part[:0]

@@ -13,8 +13,8 @@
 // # Checkpoints
 //
 // An index checkpoint is the whole index serialized to a file (checkpoint.go). Loading it takes a fraction of
-// the time needed to scan all rows. A Sorter can write the checkpoint for rows that are being bulk-loaded
-// without building an index.
+// the time needed to scan all rows. A RevisionSorter can write the checkpoint for rows that are being
+// bulk-loaded without building an index.
 //
 // # Concurrency
 //

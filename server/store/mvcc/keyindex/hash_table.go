@@ -23,9 +23,9 @@ func linkTo(id ID, h uint64) uint32 {
 
 func linkTag(h uint64) uint32 { return uint32(h>>32) &^ linkIDMask }
 
-// hashTable finds records by key hash. Each bucket is a chain through keyRecord.next, with one record on
-// average. The table grows by linear hashing, one bucket at a time, so no put has to wait for a full rehash.
-// It uses a fifth of the memory of a Go map.
+// hashTable finds records by key hash. Each bucket is a chain through keyRecord.nextInBucket, with one record
+// on average. The table grows by linear hashing, one bucket at a time, so no put has to wait for a full
+// rehash. It uses a fifth of the memory of a Go map.
 type hashTable struct {
 	// chunks holds the link to the first record of each bucket, or 0 for an empty bucket.
 	chunks []*[bucketChunkLen]uint32
@@ -42,8 +42,8 @@ func (t *hashTable) reserve(records uint32) {
 	}
 }
 
-// bucket returns the bucket for a hash: its lowest bits, as many as n-1 has, or one bit fewer if that bucket
-// does not exist yet.
+// bucket returns the bucket for a hash: its lowest bits, as many as bucketCount-1 has, or one bit fewer if
+// that bucket does not exist yet.
 func (t *hashTable) bucket(h uint64) uint32 {
 	top := bits.Len32(t.n - 1)
 	b := uint32(h) & (1<<top - 1)

@@ -39,7 +39,7 @@ type ID uint32
 type Index struct {
 	keys keyTable
 	tree tree
-	// table finds records by key hash. The seed differs between processes, which does not affect determinism,
+	// table finds records by key hash. hashSeed differs between processes, which does not affect determinism,
 	// because the table is never iterated.
 	table hashTable
 	seed  maphash.Seed
@@ -100,7 +100,7 @@ func (x *Index) Generation(id ID) (created, version int64) { return x.keys.gener
 func (x *Index) Revision(id ID, i int) Revision { return x.keys.revision(x.record(id), i) }
 
 // RevisionsSince returns the positions first <= i < end of a key's revisions at or after rev, for use with
-// Revision.
+// NthRevision.
 func (x *Index) RevisionsSince(id ID, rev int64) (first, end int) {
 	r := x.record(id)
 	if r.main < rev {
@@ -128,7 +128,7 @@ func (x *Index) Visible(id ID, rev int64) (Revision, bool) {
 	return at, !at.Tombstone
 }
 
-// VisibleBefore is like Visible for a read within a command, which sees only the changes before next.
+// VisibleBefore is like VisibleRevision for a read within a command, which sees only the changes before next.
 func (x *Index) VisibleBefore(id ID, next Revision) (Revision, bool) {
 	if d := x.pendingIn(id); d != nil && d.First.Before(next) {
 		return Revision{}, false
@@ -170,7 +170,7 @@ func (x *Index) EstimateLen(from, to []byte) int {
 	return x.tree.estimateUnder(x.tree.root, x.tree.height, from, to)
 }
 
-// CountPublished is like Count, but ignores the changes since the last Publish.
+// CountPublished is like CountLiveKeys, but ignores the changes since the last Publish.
 func (x *Index) CountPublished(from, to []byte) int64 { return x.tree.count(from, to, publishedOnly) }
 
 // Publish makes all changes so far visible to CountPublished.
@@ -178,7 +178,7 @@ func (x *Index) Publish() { x.tree.publish() }
 
 // Change describes the effect of Put or Delete on a key.
 type Change struct {
-	// Created and Version are the key's create revision and version after a put.
+	// CreateRev and Version are the key's create revision and version after a put.
 	Created, Version int64
 	// Prev is the key's revision before the current command, and supplies the previous value for the watch
 	// event. It is valid only if HasPrev is set.

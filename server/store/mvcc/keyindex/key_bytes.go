@@ -225,7 +225,7 @@ func (t *keyTable) newPrefix(prefix []byte) ref {
 // sortedKeys buffers ascending keys whose bytes are not stored in the arena yet.
 type sortedKeys struct {
 	ids []ID
-	// bytes holds the concatenated keys, and ends[i] is the end offset of the i-th key.
+	// bytes holds the concatenated keys, and keyEndOffsets[i] is the end offset of the i-th key.
 	bytes []byte
 	ends  []int
 }

@@ -7,7 +7,7 @@ import (
 
 // LargeDelete is a range delete whose keys get their tombstones later; see BeginLargeDelete.
 type LargeDelete struct {
-	// From and To bound the range. A nil To is unbounded.
+	// FromKey and ToKey bound the range. A nil ToKey is unbounded.
 	From, To []byte
 	// Lease, if nonzero, restricts the delete to the keys attached to that lease. The delete's revision then
 	// has no other changes.
@@ -22,7 +22,7 @@ type LargeDelete struct {
 // is still live, but the tree already marks it as deleted.
 type pendingDelete struct {
 	LargeDelete
-	// ids holds the deleted keys in order. No key before position next is pending.
+	// ids holds the deleted keys in order. No key before position nextKeyIndex is pending.
 	ids  []ID
 	next int
 }
@@ -80,7 +80,7 @@ func (x *Index) matchesLease(d *LargeDelete, id ID) bool {
 }
 
 // wasDeletedBy reports whether d deleted a key. The key must be in d's range and have a revision at or after
-// d.First.
+// d.FirstTombstoneRev.
 func (x *Index) wasDeletedBy(d *LargeDelete, r *keyRecord) bool {
 	if d.Lease != 0 { // the key's old lease is unknown, but the delete is the only change in its revision
 		n := x.keys.countUpTo(r, d.First.Main)

@@ -4,7 +4,8 @@ const (
 	// leasePageLen is the number of keys per leaseTable page, and the number of bits per word of a
 	// LeaseBitmap.
 	leasePageLen = 64
-	// VisitsPerLookup is approximately how many keys LeaseBitmap.Each visits in the time of one key lookup.
+	// VisitsPerLookup is approximately how many keys LeaseBitmap.ForEachKey visits in the time of one key
+	// lookup.
 	VisitsPerLookup = 32
 )
 
@@ -82,10 +83,10 @@ func (x *Index) LeaseBitmap(lease int64) LeaseBitmap {
 	return LeaseBitmap{x, bits}
 }
 
-// LeaseBitmapCost estimates the cost of building a LeaseBitmap, in keys visited by LeaseBitmap.Each.
+// LeaseBitmapCost estimates the cost of building a LeaseBitmap, in keys visited by LeaseBitmap.ForEachKey.
 func (x *Index) LeaseBitmapCost() int64 { return 4 * int64(len(x.leases.pages)) }
 
-// Each is like Index.EachLive, restricted to the keys in the bitmap.
+// Each is like Index.ForEachLiveKey, restricted to the keys in the bitmap.
 func (l LeaseBitmap) Each(from, to []byte, fn func(ID) bool) {
 	l.x.EachLive(from, to, func(id ID) bool {
 		i := int(id / leasePageLen)

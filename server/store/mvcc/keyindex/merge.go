@@ -17,7 +17,7 @@ type merger struct {
 type runCursor struct {
 	// number is higher for newer runs.
 	number int
-	// key is the run's next entry, and rest decodes those after it.
+	// key is the run's next entry, and decoder decodes those after it.
 	key  keyEntry
 	rest entryDecoder
 }

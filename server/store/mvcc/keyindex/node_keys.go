@@ -12,8 +12,8 @@ type nodeKeys struct {
 	n int32
 	// skip is the length of a prefix common to all keys. It need not be the longest one.
 	skip int32
-	// abbreviated[i] holds the eight bytes at offset skip of the i-th key, big endian and zero-padded.
-	// Invariant: the values ascend, and equal values are in key order.
+	// abbreviatedKeys[i] holds the eight bytes at offset commonPrefixLen of the i-th key, big endian and
+	// zero-padded. Invariant: the values ascend, and equal values are in key order.
 	abbreviated [fanout]uint64
 	ids         [fanout]ID
 }
@@ -44,7 +44,7 @@ func commonPrefix(a, b []byte) int {
 	return i
 }
 
-// search returns the first slot whose key is >= key, and whether it equals key. p is 0 or a shared prefix
+// searchNode returns the first slot whose key is >= key, and whether it equals key. p is 0 or a shared prefix
 // (see key_bytes.go) that agrees with the node's common prefix as far as both extend.
 func (t *tree) search(k *nodeKeys, key []byte, p ref) (int, bool) {
 	n := int(k.n)
@@ -111,7 +111,7 @@ func (t *tree) set(k *nodeKeys, i int, id ID) {
 	k.ids[i], k.abbreviated[i] = id, abbreviate(key, int(k.skip))
 }
 
-// insertSlot inserts a key at slot i of a node that is not full. See search for p.
+// insertSlot inserts a key at slot i of a node that is not full. See searchNode for p.
 func (t *tree) insertSlot(k *nodeKeys, i int, id ID, key []byte, p ref) {
 	if k.n == 0 {
 		k.skip = int32(len(key))

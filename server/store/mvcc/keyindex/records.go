@@ -6,7 +6,7 @@ import (
 )
 
 // Most keys are put only once, and need only their record. Any other key also has a history block in the
-// arena (keyRecord.history), little endian:
+// arena (keyRecord.historyRef), little endian:
 //
 //	created 8 | version 8 | number of older revisions 4 | older revisions
 //	older revision = main 8 | sub and tombstoneBit 4
@@ -32,7 +32,7 @@ type keyRecord struct {
 	// next is the link to the next key in the same bucket of the hash table.
 	next uint32
 	// history is the arena block with the older revisions, the create revision and the version. It is 0 if
-	// main created the key and there are no older revisions.
+	// the latest revision created the key and there are no older revisions.
 	history ref
 }
 
@@ -56,7 +56,7 @@ func (a Revision) storedSub() uint32 {
 type keyTable struct {
 	records slab[keyRecord, [256]keyRecord]
 	arena   arena
-	// scratch is the buffer of the key method.
+	// scratch is the buffer of keyBytes.
 	scratch []byte
 }
 

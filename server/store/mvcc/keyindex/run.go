@@ -2,23 +2,23 @@ package keyindex
 
 import "bytes"
 
-// A run is full once it reaches runRows rows or runKeyBytes bytes of keys.
+// A sortRun is full once it reaches runRows rows or runKeyBytes bytes of keys.
 const (
 	runRows     = 32 << 10
 	runKeyBytes = 4 << 20
 )
 
-// run is a batch of a Sorter's rows that is sorted as a unit. The rows are added in revision order, and
-// encode sorts them by key.
+// run is a batch of a RevisionSorter's rows that is sorted as a unit. The rows are added in revision order,
+// and sortAndEncode sorts them by key.
 type run struct {
 	rows []runRow
 	// keys holds the concatenated keys of the rows.
 	keys []byte
-	// order lists the rows in key order. spare is scratch space for the radix sort.
+	// order lists the rows in key order. radixSortScratch is scratch space for the radix sort.
 	order, spare []sortItem
 }
 
-// runRow is the metadata of one row. Its key ends at offset keyEnd in run.keys.
+// runRow is the metadata of one row. Its key ends at offset keyEnd in sortRun.concatenatedKeys.
 type runRow struct {
 	at                      Revision
 	created, version, lease int64

@@ -11,7 +11,7 @@ type slab[T any, C slabChunk[T]] struct {
 	// free is a stack of released IDs, split into segments so that a long list is never copied while readers
 	// wait. Only the last segment has fewer than freeSegmentLen IDs.
 	free [][]uint32
-	// used is the highest ID allocated so far. Invariant: used < len(chunks)*len(C).
+	// maxAllocatedID is the highest ID allocated so far. Invariant: maxAllocatedID < len(chunks)*len(C).
 	used uint32
 }
 
@@ -24,7 +24,7 @@ func (s *slab[T, C]) at(id uint32) *T {
 	return &(*s.chunks[id/n])[id%n]
 }
 
-// add allocates a zero value and returns its ID.
+// allocate creates a zero value and returns its ID.
 func (s *slab[T, C]) add() uint32 {
 	if n := len(s.free); n > 0 {
 		part := s.free[n-1]
@@ -43,7 +43,7 @@ func (s *slab[T, C]) add() uint32 {
 	return s.used
 }
 
-// drop frees a value, so that add can reuse its ID.
+// drop frees a value, so that allocate can reuse its ID.
 func (s *slab[T, C]) drop(id uint32) {
 	var zero T
 	*s.at(id) = zero

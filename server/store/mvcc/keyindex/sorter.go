@@ -5,20 +5,20 @@ import (
 	"io"
 )
 
-// Sorter receives revisions in revision order and sorts them by key, to build a checkpoint or an index. That
-// is several times faster than inserting each into a growing index. It produces sorted runs, which together
-// take about as much memory as the checkpoint, and WriteSorted or Index merges them. A Sorter is not safe for
-// concurrent use.
+// RevisionSorter receives revisions in revision order and sorts them by key, to build a checkpoint or an
+// index. That is several times faster than inserting each into a growing index. It produces sorted runs,
+// which together take about as much memory as the checkpoint, and WriteSorted or BuildIndex merges them. A
+// RevisionSorter is not safe for concurrent use.
 type Sorter struct {
 	current run
 	// runs holds the sorted, encoded runs, oldest first.
 	runs [][]byte
-	// sizeBytes is the total size of runs.
+	// sizeBytes is the total size of encodedRuns.
 	sizeBytes int
 	scratch   []byte
 }
 
-// NewSorter returns an empty Sorter.
+// NewSorter returns an empty RevisionSorter.
 func NewSorter() *Sorter { return &Sorter{current: run{rows: make([]runRow, 0, runRows)}} }
 
 // Add adds the next revision, with the create revision, version and lease of its row. It does not retain key.

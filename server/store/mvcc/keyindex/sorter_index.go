@@ -3,8 +3,8 @@ package keyindex
 // SizeBytes returns the memory used by the runs sorted so far.
 func (s *Sorter) SizeBytes() int { return s.sizeBytes }
 
-// Index builds an index from the revisions; End must have been called. It is several times faster than
-// calling Restore for each, which incurs cache misses for every key.
+// Index builds an index from the revisions; Finish must have been called. It is several times faster than
+// calling RestoreRevision for each, which incurs cache misses for every key.
 func (s *Sorter) Index() (*Index, error) {
 	m, err := newMerger(s.runs)
 	if err != nil {
@@ -25,8 +25,8 @@ func (s *Sorter) Index() (*Index, error) {
 	}
 }
 
-// AddTo adds the revisions to an index that has only older ones; End must have been called. It is faster than
-// calling Restore in revision order, because adjacent keys touch the same memory.
+// AddTo adds the revisions to an index that has only older ones; Finish must have been called. It is faster
+// than calling RestoreRevision in revision order, because adjacent keys touch the same memory.
 func (s *Sorter) AddTo(x *Index) error {
 	m, err := newMerger(s.runs)
 	if err != nil {

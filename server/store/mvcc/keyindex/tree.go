@@ -7,7 +7,7 @@ import (
 
 const (
 	// fanout is the maximum number of keys in a leaf and of children in a branch. It equals the number of
-	// bits in leaf.live.
+	// bits in leafNode.liveKeyMask.
 	fanout = 64
 	// Two siblings are merged if they use at most mergeBelow slots in total.
 	mergeBelow = fanout / 2
@@ -22,8 +22,9 @@ const (
 // leaf is a bottom-level node, which holds record IDs in key order.
 type leaf struct {
 	nodeKeys
-	// Bit i of live is set if the key ids[i] is not deleted. publishedLive is the value of live at the last
-	// publish. It is valid only if batch equals tree.batch; otherwise live has not changed since.
+	// Bit i of liveKeyMask is set if the key keyIDs[i] is not deleted. publishedLiveKeyMask is its value at
+	// the last publish, and is valid only if lastModifiedBatch equals bPlusTree.batchNumber; otherwise
+	// liveKeyMask has not changed since.
 	live, publishedLive uint64
 	batch               uint64
 	// prefix is a shared prefix used by some of the keys, or 0. New keys use it if it matches. Invariant: it
@@ -31,8 +32,8 @@ type leaf struct {
 	prefix ref
 }
 
-// branch is an interior node. For each child, it holds the smallest key and, in live, the number of live keys
-// in that subtree. publishedLive and batch work as in leaf.
+// branchNode is an interior node. For each child, it holds the smallest key and the number of live keys in
+// that subtree. publishedLiveKeyCounts and lastModifiedBatch work as in leafNode.
 type branch struct {
 	nodeKeys
 	children            [fanout]uint32

@@ -4,7 +4,7 @@ package keyindex
 // without searching.
 type treeBuilder struct {
 	tree *tree
-	// level lists the nodes of the level being built, in order. current is the leaf being filled.
+	// level lists the nodes of the level being built, in order. currentLeaf is the leaf being filled.
 	level   []uint32
 	current *leaf
 }
@@ -39,7 +39,7 @@ func (b *treeBuilder) finish() {
 	b.finishLeaf()
 	t := b.tree
 	for len(b.level) > 1 {
-		above := b.level[:0] // may overwrite b.level in place, because rest always stays ahead
+		above := b.level[:0] // may overwrite b.levelNodeIDs in place, because rest always stays ahead
 		for rest := b.level; len(rest) > 0; {
 			n := min(len(rest), fanout)
 			node := t.branches.add()

@@ -89,7 +89,7 @@ func (t *tree) spill(b *branch, i int, key []byte) bool {
 	r.moveTail(n, &rest.nodeKeys)
 	l.joinLive(r)
 	t.join(&l.nodeKeys, &r.nodeKeys)
-	t.setPrefix(l, t.firstPrefix(l)) // join may have changed the common prefix
+	t.setPrefix(l, t.firstPrefix(l)) // appendSiblingKeys may have changed the common prefix
 	r.nodeKeys, r.live, r.publishedLive = rest.nodeKeys, rest.live, rest.publishedLive
 	t.choosePrefix(r, r.prefix)
 	t.refresh(b, i-1, 0)
