@@ -88,7 +88,7 @@ func (r *Reconciler) execute(ctx context.Context, o *observation, a backup.Actio
 	return fmt.Errorf("unknown action: %s", a)
 }
 
-// checkCacheFresh returns kube.ErrStale if the cached backup is out of date. Right after a leader election,
+// checkCacheFresh returns kube.ErrStaleObservation if the cached backup is out of date. Right after a leader election,
 // the cache may not show yet that the backup has finished, although its Job is already gone.
 func (r *Reconciler) checkCacheFresh(ctx context.Context, b *v1alpha1.MetaStoreBackup) error {
 	latest, err := kube.Fetch(ctx, r.Live, b, b.Name, &v1alpha1.MetaStoreBackup{})
@@ -116,7 +116,7 @@ func (r *Reconciler) createJob(ctx context.Context, job *batchv1.Job) error {
 	return r.create(ctx, job)
 }
 
-// create creates an object. It returns kube.ErrStale if the object exists, because an earlier reconcile has
+// create creates an object. It returns kube.ErrStaleObservation if the object exists, because an earlier reconcile has
 // then created it and the cache has not caught up.
 func (r *Reconciler) create(ctx context.Context, o client.Object) error {
 	if err := r.Client.Create(ctx, o, client.FieldOwner(resources.FieldManager)); err != nil {

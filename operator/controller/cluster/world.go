@@ -21,7 +21,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// buildState converts the observation to the planner's input.
+// buildPlannerState converts the observation to the planner's input.
 func (r *Reconciler) buildState(ctx context.Context, o *observation) error {
 	c := o.cluster
 	o.state = plan.State{

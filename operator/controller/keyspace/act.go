@@ -78,7 +78,7 @@ func (r *Reconciler) execute(ctx context.Context, o *observation, a keyspace.Act
 	return fmt.Errorf("unknown action: %q", a)
 }
 
-// checkCacheFresh returns kube.ErrStale if the cached object is out of date. The user may have just set its
+// checkCacheFresh returns kube.ErrStaleObservation if the cached object is out of date. The user may have just set its
 // deletionPolicy to Retain.
 func (r *Reconciler) checkCacheFresh(ctx context.Context, k *v1alpha1.MetaStoreKeyspace) error {
 	latest, err := kube.Fetch(ctx, r.Live, k, k.Name, &v1alpha1.MetaStoreKeyspace{})

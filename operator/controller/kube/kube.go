@@ -50,7 +50,7 @@ func (p RequeueIntervals) Options(concurrency int) controller.Options {
 	}
 }
 
-// ErrStale means that an action was based on an observation that is out of date.
+// ErrStaleObservation means that an action was based on an observation that is out of date.
 var ErrStale = errors.New("the object has changed since it was observed")
 
 // IsStale reports whether an action failed only because an object has changed since it was observed. The next

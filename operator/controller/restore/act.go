@@ -170,7 +170,7 @@ func (r *Reconciler) rejectedForSmallRequests(ctx context.Context, o *observatio
 	return refused && !strings.Contains(why, "exceeded quota"), err
 }
 
-// checkNoMemberRuns returns kube.ErrStale while any member pod exists. The cluster's reconciler has reported
+// checkNoMemberRuns returns kube.ErrStaleObservation while any member pod exists. The cluster's reconciler has reported
 // that the members have stopped, but it reads pods from a cache.
 func (r *Reconciler) checkNoMemberRuns(ctx context.Context, o *observation) error {
 	list := &corev1.PodList{}
