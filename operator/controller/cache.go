@@ -35,7 +35,7 @@ func CacheOptions(namespace string) cache.Options {
 	return o
 }
 
-// componentSelector selects the objects that the operator has created for any of the given components.
+// componentLabelSelector selects the objects that the operator has created for any of the given components.
 func componentSelector(names ...string) labels.Selector {
 	common := resources.SelectorLabels("")
 	delete(common, kube.LabelInstance)

@@ -19,7 +19,7 @@ import (
 )
 
 type (
-	// Reconciler reconciles MetaStoreClusters.
+	// ClusterReconciler reconciles MetaStoreClusters.
 	Reconciler = cluster.Reconciler
 	// BackupReconciler reconciles MetaStoreBackups.
 	BackupReconciler = backup.Reconciler

@@ -19,7 +19,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// act executes the decision's step and emits an event for it.
+// executeAndRecordStep executes the decision's step and emits an event for it.
 func (r *Reconciler) act(ctx context.Context, o *observation, d backup.Decision) error {
 	if d.Action == backup.Nothing {
 		return nil
@@ -116,8 +116,8 @@ func (r *Reconciler) createJob(ctx context.Context, job *batchv1.Job) error {
 	return r.create(ctx, job)
 }
 
-// create creates an object. It returns kube.ErrStaleObservation if the object exists, because an earlier reconcile has
-// then created it and the cache has not caught up.
+// createObject creates an object. It returns kube.ErrStaleObservation if the object exists, because an
+// earlier reconcile has then created it and the cache has not caught up.
 func (r *Reconciler) create(ctx context.Context, o client.Object) error {
 	if err := r.Client.Create(ctx, o, client.FieldOwner(resources.FieldManager)); err != nil {
 		if apierrors.IsAlreadyExists(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
@@ -128,8 +128,8 @@ func (r *Reconciler) create(ctx context.Context, o client.Object) error {
 	return nil
 }
 
-// startedAt returns when the first attempt started, or nil if unknown. The time comes from the API server's
-// clock, so that kube.LostArtifact can compare it with the creation time of a PVC.
+// firstAttemptStartedAt returns when the first attempt started, or nil if unknown. The time comes from the
+// API server's clock, so that kube.ExplainLostBackupArtifact can compare it with the creation time of a PVC.
 func (o *observation) startedAt() *metav1.Time {
 	switch {
 	case o.backup.Status.StartedAt != nil:
@@ -140,7 +140,7 @@ func (o *observation) startedAt() *metav1.Time {
 	return nil
 }
 
-// jobImage returns the image of a Job's container, or "" if there is no Job.
+// jobContainerImage returns the image of a Job's container, or "" if there is no Job.
 func jobImage(j *batchv1.Job) string {
 	if j == nil || len(j.Spec.Template.Spec.Containers) == 0 {
 		return ""

@@ -38,7 +38,7 @@ func DeleteMetrics(namespace, cluster string) {
 	backupDuration.DeletePartialMatch(labels)
 }
 
-// recordOutcome updates the metrics for a cluster backup that has just finished.
+// recordOutcomeMetrics updates the metrics for a cluster backup that has just finished.
 func recordOutcome(b *v1alpha1.MetaStoreBackup, o backup.Outcome) {
 	if b.Spec.KeyspaceRef != nil {
 		return // limit the cardinality: there may be thousands of keyspaces

@@ -20,13 +20,14 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// observation holds a backup and its related objects, as read at the start of a reconcile.
+// observedBackup holds a backup and its related objects, as read at the start of a reconcile.
 type observation struct {
 	backup *v1alpha1.MetaStoreBackup
 	// cluster is nil if the cluster does not exist, and for a keyspace backup.
 	cluster *v1alpha1.MetaStoreCluster
 	image   string
-	// members describes how the Job connects to the members. It is empty if the Job does not connect.
+	// memberConnection describes how the Job connects to the members. It is empty if the Job does not
+	// connect.
 	members              resources.MemberConnection
 	backupJob, deleteJob *batchv1.Job
 	state                backup.State
@@ -96,7 +97,7 @@ func (r *Reconciler) observeInputs(ctx context.Context, o *observation) error {
 	return err
 }
 
-// observePVC looks up the PVC from which the artifact is deleted.
+// observeDestinationPVC looks up the PVC from which the artifact is deleted.
 func (r *Reconciler) observePVC(ctx context.Context, o *observation) error {
 	found, err := r.inputQuery(o).FindPVC(ctx)
 	o.state.Blocker, o.state.PVCGone = found.Blocker, found.PVCGone
@@ -163,8 +164,8 @@ func (r *Reconciler) observeJobs(ctx context.Context, o *observation) error {
 	return err
 }
 
-// jobState returns the state of a Job. If the Job has finished without a result, its pods are read again from
-// the API server, because the cache may not show their termination yet.
+// observeJobState returns the state of a Job. If the Job has finished without a result, its pods are read
+// again from the API server, because the cache may not show their termination yet.
 func (r *Reconciler) jobState(ctx context.Context, j *batchv1.Job) (*backup.Job, error) {
 	f, err := kube.JobState(ctx, r.Client, r.Live, j)
 	if err != nil || f == nil || f.Result != nil || !f.Complete && !f.Failed {
@@ -173,8 +174,8 @@ func (r *Reconciler) jobState(ctx context.Context, j *batchv1.Job) (*backup.Job,
 	return kube.JobState(ctx, r.Live, r.Live, j)
 }
 
-// getJob returns the named Job if this backup owns it, and otherwise nil. A Job of a previous backup with the
-// same name is about to be garbage-collected.
+// getOwnedJob returns the named Job if this backup owns it, and otherwise nil. A Job of a previous backup
+// with the same name is about to be garbage-collected.
 func (r *Reconciler) getJob(ctx context.Context, o *observation, name string) (*batchv1.Job, error) {
 	from := client.Reader(r.Client)
 	if o.state.Deleting { // the cache may miss a new Job, which would then not be stopped

@@ -33,13 +33,13 @@ import (
 // Reconciler reconciles MetaStoreBackups. All fields must be set before SetupWithManager, and must not change
 // afterwards.
 type Reconciler struct {
-	// Client reads from the cache and writes to the API server. Live reads directly from the API server.
+	// Client reads from the cache and writes to the API server. APIReader reads directly from the API server.
 	Client client.Client
 	Live   client.Reader
 	Events events.EventRecorder
-	// ServerImage is the image for Jobs if the cluster's image is unknown.
+	// DefaultServerImage is the image for Jobs if the cluster's image is unknown.
 	ServerImage string
-	// Architectures are the node architectures that ServerImage supports; see
+	// ImageArchitectures are the node architectures that DefaultServerImage supports; see
 	// resources.Architectures.
 	Architectures []string
 	// UIDPolicy determines who assigns the user and group IDs of pods.
@@ -48,7 +48,7 @@ type Reconciler struct {
 	Requeue   kube.RequeueIntervals
 	// Now returns the current time. Tests replace it.
 	Now func() time.Time
-	// Concurrency is the maximum number of concurrent reconciles.
+	// MaxConcurrentReconciles is the maximum number of concurrent reconciles.
 	Concurrency int
 }
 
@@ -87,8 +87,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	return r.requeue(o, d, actErr)
 }
 
-// requeue returns when to reconcile next. The controller does not watch the pods of Jobs, so it polls while a
-// Job is running.
+// requeueResult returns when to reconcile next. The controller does not watch the pods of Jobs, so it polls
+// while a Job is running.
 func (r *Reconciler) requeue(o *observation, d backup.Decision, actErr error) (ctrl.Result, error) {
 	var next time.Duration
 	switch {

@@ -83,8 +83,8 @@ func (o *observation) setConditions(s *v1alpha1.MetaStoreBackupStatus, d backup.
 	meta.RemoveStatusCondition(&s.Conditions, absent)
 }
 
-// notify emits an event if the reason of Ready changes without a step, and updates the metrics for a finished
-// backup. Steps emit their own events.
+// reportStatusChange emits an event if the reason of Ready changes without a step, and updates the metrics
+// for a finished backup. Steps emit their own events.
 func (r *Reconciler) notify(o *observation, updated *v1alpha1.MetaStoreBackup, d backup.Decision) {
 	before := meta.FindStatusCondition(o.backup.Status.Conditions, v1alpha1.ConditionReady)
 	after := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionReady)

@@ -16,7 +16,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// act executes the decision's step and records the outcome in the log, the metrics and an event.
+// executeAndRecordStep executes the decision's step and records the outcome in the log, the metrics and an
+// event.
 func (r *Reconciler) act(ctx context.Context, o *observation, d plan.Decision) error {
 	if d.Step.Action == plan.Nothing {
 		return nil
@@ -90,7 +91,7 @@ func (r *Reconciler) applyStatefulSet(ctx context.Context, o *observation, repli
 	return r.applyAndTrack(ctx, o, statefulSetKey(o), r.desiredStatefulSet(o, replicas), o.statefulSet.ResourceVersion)
 }
 
-// applyAndTrack applies an out-of-date object and records the apply, to detect someone else repeatedly
+// applyAndTrackReverts applies an out-of-date object and records the apply, to detect someone else repeatedly
 // reverting the change.
 func (r *Reconciler) applyAndTrack(ctx context.Context, o *observation, name string, desired client.Object, version string) error {
 	if err := kube.Apply(ctx, r.Client, r.Live, desired, version); err != nil {

@@ -6,8 +6,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// architectures returns the node architectures that the StatefulSet allows, or that the previous one allowed
-// if none exists. An empty result means any architecture.
+// currentArchitectures returns the node architectures that the StatefulSet allows, or that the previous one
+// allowed if none exists. An empty result means any architecture.
 func (o *observation) architectures() []string {
 	if o.statefulSet != nil {
 		return resources.ArchitecturesFromAnnotations(o.statefulSet.Annotations)
@@ -15,9 +15,9 @@ func (o *observation) architectures() []string {
 	return o.cluster.Status.Architectures
 }
 
-// nextArchitectures returns the architectures for the next version of the StatefulSet. They are part of the
-// pod template, so a bootstrapped cluster changes them only together with its image, when the pods restart
-// anyway. A cluster without an architecture constraint gets one only if the operator's flag lists
+// desiredArchitectures returns the architectures for the next version of the StatefulSet. They are part of
+// the pod template, so a bootstrapped cluster changes them only together with its image, when the pods
+// restart anyway. A cluster without an architecture constraint gets one only if the operator's flag lists
 // architectures. Otherwise, rolling back to an older operator would remove the constraint and restart the
 // pods again.
 func (r *Reconciler) nextArchitectures(o *observation) []string {

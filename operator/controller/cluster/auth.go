@@ -30,11 +30,11 @@ const (
 // members. The operator therefore always has a valid password, even if it restarts during a rotation.
 type authState struct {
 	firstProblem
-	// desired is the password in the user's Secret, or empty if there is none.
+	// desiredPassword is the password in the user's Secret, or empty if there is none.
 	desired string
 	// operatorSecret holds the operator's copy. It is nil if the Secret does not exist or is not needed.
 	operatorSecret *corev1.Secret
-	// nameConflict is true if a Secret that the operator does not own has the name of operatorSecret.
+	// secretNameConflict is true if a Secret that the operator does not own has the name of operatorSecret.
 	nameConflict bool
 }
 
@@ -72,7 +72,7 @@ func (r *Reconciler) observeAuth(ctx context.Context, o *observation) error {
 	return nil
 }
 
-// credentials returns the TLS configuration and passwords with which the operator authenticates to the
+// memberCredentials returns the TLS configuration and passwords with which the operator authenticates to the
 // members.
 func (o *observation) credentials() (member.Credentials, error) {
 	config, err := o.tls.clientConfig(o.now)
@@ -119,7 +119,7 @@ func (r *Reconciler) syncStoredPassword(o *observation) {
 	o.queueSecret(r.builder(o).Secret(resources.CredentialsName(o.cluster.Name), corev1.SecretTypeOpaque, data, secretVersion(a.operatorSecret)))
 }
 
-// planAuth converts the observed authentication state to the planner's input.
+// toPlannerAuth converts the observed authentication state to the planner's input.
 func (o *observation) planAuth() plan.Auth {
 	a, members := &o.auth, o.view.Auth
 	out := plan.Auth{
@@ -164,7 +164,8 @@ func (o *observation) authStatus() *v1alpha1.AuthStatus {
 	return nil
 }
 
-// authReady returns the AuthReady condition. ok is false if authentication is neither enabled nor requested.
+// authReadyCondition returns the AuthReady condition. ok is false if authentication is neither enabled nor
+// requested.
 func (o *observation) authReady() (c metav1.Condition, ok bool) {
 	a := o.state.Auth
 	switch {

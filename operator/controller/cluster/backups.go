@@ -68,8 +68,8 @@ func (o *observation) fillBackupState() {
 // Limits on the final backups of a cluster whose clients keep writing during its deletion.
 const (
 	maxFinalBackups = 12
-	// The first quickFinalBackups are taken back to back. The rest are taken after a pause, because leases
-	// may still be expiring.
+	// The first maxImmediateFinalBackups are taken back to back. The rest are taken after a pause, because
+	// leases may still be expiring.
 	quickFinalBackups = 3
 	finalBackupPause  = 10 * time.Minute
 )
@@ -89,7 +89,7 @@ func (o *observation) finalBackup() *plan.Backup {
 	return newest
 }
 
-// checkBackups treats a complete backup as failed if its destination PVC was deleted.
+// checkBackupArtifacts treats a complete backup as failed if its destination PVC was deleted.
 func (r *Reconciler) checkBackups(ctx context.Context, o *observation) error {
 	for _, required := range []*plan.Backup{o.state.FinalBackup, o.state.UpdateBackup} {
 		if required == nil || required.State != plan.BackupComplete {
@@ -155,12 +155,12 @@ func (o *observation) findBackup(name, purpose string) *plan.Backup {
 	return out
 }
 
-// annotationWritten is set on backups that the operator creates. It records the members' write position just
-// before the backup.
+// annotationWritePosition is set on backups that the operator creates. It records the members' write position
+// just before the backup.
 const annotationWritten = "metastore.io/written"
 
-// revision returns the highest revision that clients may have seen, or the last known one if there is no
-// quorum.
+// highestKnownRevision returns the highest revision that clients may have seen, or the last known one if
+// there is no quorum.
 func (o *observation) revision() int64 {
 	if o.state.MembershipKnown {
 		return o.state.Revision
@@ -201,8 +201,9 @@ func (r *Reconciler) setClusterFinalizer(ctx context.Context, o *observation, ho
 	return client.IgnoreNotFound(r.Client.Patch(ctx, updated, patch, client.FieldOwner(resources.FieldManager)))
 }
 
-// lastBackup returns the latest complete backup, from the status if the object has been deleted. A completion
-// time in the future comes from a wrong clock and is ignored, because it would hide all later backups.
+// lastBackupStatus returns the latest complete backup, from the status if the object has been deleted. A
+// completion time in the future comes from a wrong clock and is ignored, because it would hide all later
+// backups.
 func (o *observation) lastBackup() *v1alpha1.LastBackupStatus {
 	last := o.cluster.Status.LastBackup.DeepCopy()
 	if last != nil && last.CompletedAt.After(o.now) {
@@ -221,7 +222,7 @@ func (o *observation) lastBackup() *v1alpha1.LastBackupStatus {
 	return last
 }
 
-// backupCurrent returns the BackupCurrent condition. ok is false if no schedule has a result for it.
+// backupCurrentCondition returns the BackupCurrent condition. ok is false if no schedule has a result for it.
 func (o *observation) backupCurrent() (c metav1.Condition, ok bool) {
 	for i := range o.schedules {
 		s := &o.schedules[i]

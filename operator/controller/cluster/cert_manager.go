@@ -16,18 +16,20 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// operatorCertificate is the name of the operator's certificate, alongside the client and peer certificates.
+// operatorCertificateName is the name of the operator's certificate, alongside the client and peer
+// certificates.
 const operatorCertificate = "operator"
 
-// fromCertManager returns the Secret that cert-manager has issued for a port, or nil if there is none yet. It
-// queues the Certificate if that is missing or out of date.
+// certManagerSecretForPort returns the Secret that cert-manager has issued for a port, or nil if there is
+// none yet. It queues the Certificate if that is missing or out of date.
 func (r *Reconciler) fromCertManager(ctx context.Context, o *observation, e resources.CertRole, source *v1alpha1.CertManagerSource) (*corev1.Secret, error) {
 	commonName, usage := o.subjectAndUsages(e)
 	return r.ensureCertificate(ctx, o, r.builder(o).Certificate(string(e), commonName, r.serverNames(o, e),
 		slices.Contains(usage, x509.ExtKeyUsageServerAuth), slices.Contains(usage, x509.ExtKeyUsageClientAuth), source.IssuerRef))
 }
 
-// operatorFromCertManager is like fromCertManager, for the certificate that the operator presents to members.
+// certManagerOperatorSecret is like certManagerSecretForPort, for the certificate that the operator presents
+// to members.
 func (r *Reconciler) operatorFromCertManager(ctx context.Context, o *observation, source *v1alpha1.CertManagerSource) (*corev1.Secret, error) {
 	return r.ensureCertificate(ctx, o, r.builder(o).Certificate(operatorCertificate, resources.ClientCommonName(o.cluster.Name), nil, false, true, source.IssuerRef))
 }
@@ -64,9 +66,9 @@ func (r *Reconciler) ensureCertificate(ctx context.Context, o *observation, desi
 	return s, err
 }
 
-// certificateMessage returns the status message of a cert-manager Certificate. If the last request failed,
-// the cause is in the Issuing condition, which is then False; the Ready condition only says that something is
-// missing.
+// certificateStatusMessage returns the status message of a cert-manager Certificate. If the last request
+// failed, the cause is in the Issuing condition, which is then False; the Ready condition only says that
+// something is missing.
 func certificateMessage(certificate *unstructured.Unstructured) (certMessage string, failed bool) {
 	all, _, _ := unstructured.NestedSlice(certificate.Object, "status", "conditions")
 	certMessage = "nothing"

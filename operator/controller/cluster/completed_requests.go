@@ -13,17 +13,17 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// annotationRequests is the PVC annotation that lists the destructive requests (restores and quorum
+// annotationCompletedRequests is the PVC annotation that lists the destructive requests (restores and quorum
 // recoveries) that the operator has already completed. GitOps tools and backups of Kubernetes objects can
 // recreate an old request without the status that marks it as done. Volumes outlive both, so this list
 // ensures that each request is executed only once. Every PVC has the whole list, because any volume may be
 // replaced.
 const annotationRequests = "metastore.io/carried-out"
 
-// maxRequests is the maximum number of requests recorded on a PVC. The oldest are dropped first.
+// maxRecordedRequestIDs is the maximum number of requests recorded on a PVC. The oldest are dropped first.
 const maxRequests = 100
 
-// CompletedRequests merges the completed requests recorded on the PVCs of a cluster, oldest first. One PVC
+// CompletedRequestIDs merges the completed requests recorded on the PVCs of a cluster, oldest first. One PVC
 // may have dropped old entries that another still lists. A MetaStoreKeyspace has no PVCs and carries the
 // annotation itself.
 func CompletedRequests[T metav1.Object](objects ...T) []string {
@@ -46,7 +46,7 @@ func mergeAnnotationLists[T metav1.Object](annotation string, objects ...T) []st
 	return out
 }
 
-// RecordRequests adds the list of completed requests to the annotations of a patch.
+// AnnotateCompletedRequests adds the list of completed requests to the annotations of a patch.
 func RecordRequests(annotations map[string]any, ids []string) {
 	if len(ids) > 0 {
 		annotations[annotationRequests] = strings.Join(newestRequests(ids), " ")
@@ -55,13 +55,13 @@ func RecordRequests(annotations map[string]any, ids []string) {
 
 func newestRequests(ids []string) []string { return ids[max(0, len(ids)-maxRequests):] }
 
-// isMissingRequests reports whether a PVC's list of completed requests is incomplete.
+// pvcLacksRequestIDs reports whether a PVC's list of completed requests is incomplete.
 func isMissingRequests(pvc *corev1.PersistentVolumeClaim, ids []string) bool {
 	recorded := CompletedRequests(pvc)
 	return slices.ContainsFunc(newestRequests(ids), func(id string) bool { return !slices.Contains(recorded, id) })
 }
 
-// RestoreRequest returns an ID for what a MetaStoreRestore requests, which stays the same if the object is
+// RestoreRequestID returns an ID for what a MetaStoreRestore requests, which stays the same if the object is
 // recreated. A different name, source or restore target gives a different ID.
 func RestoreRequest(r *v1alpha1.MetaStoreRestore) string {
 	var request any = r.Spec.Source // without until, the hash must match the IDs already recorded on PVCs
@@ -76,16 +76,16 @@ func RestoreRequest(r *v1alpha1.MetaStoreRestore) string {
 }
 
 // annotationKeyspaceRestores is the PVC annotation that lists completed keyspace restores, because the data
-// outlives the MetaStoreKeyspace. It is separate from annotationRequests so that restores by tenants cannot
-// evict the cluster's own requests.
+// outlives the MetaStoreKeyspace. It is separate from annotationCompletedRequests so that restores by tenants
+// cannot evict the cluster's own requests.
 const annotationKeyspaceRestores = "metastore.io/keyspaces-restored"
 
-// maxKeyspaceRestores is the maximum number of keyspace restores recorded on a PVC. The oldest are dropped
-// first.
+// maxRecordedKeyspaceRestores is the maximum number of keyspace restores recorded on a PVC. The oldest are
+// dropped first.
 const maxKeyspaceRestores = 1000
 
-// KeyspaceRestored reports whether the cluster's PVCs record that r has already replaced the data of its
-// keyspace.
+// IsKeyspaceRestoreRecorded reports whether the cluster's PVCs record that r has already replaced the data of
+// its keyspace.
 func KeyspaceRestored(r *v1alpha1.MetaStoreRestore, pvcs []*corev1.PersistentVolumeClaim) bool {
 	return slices.Contains(mergeAnnotationLists(annotationKeyspaceRestores, pvcs...), keyspaceRestoreID(r))
 }
@@ -99,7 +99,7 @@ func RecordKeyspaceRestored(annotations map[string]any, r *v1alpha1.MetaStoreRes
 	annotations[annotationKeyspaceRestores] = joinKeyspaceRestores(ids)
 }
 
-// copyKeyspaceRestores adds the keyspace restores that the other PVCs record to the annotations of a PVC
+// copyKeyspaceRestoreIDs adds the keyspace restores that the other PVCs record to the annotations of a PVC
 // patch. Only a new PVC needs this, because a restore records itself on all existing PVCs.
 func (o *observation) copyKeyspaceRestores(annotations map[string]any, to *corev1.PersistentVolumeClaim) {
 	if all := joinKeyspaceRestores(mergeAnnotationLists(annotationKeyspaceRestores, o.sortedPVCs()...)); all != to.Annotations[annotationKeyspaceRestores] {
@@ -117,18 +117,18 @@ func keyspaceRestoreID(r *v1alpha1.MetaStoreRestore) string {
 	return fmt.Sprintf("%.8x", sum)
 }
 
-// annotationBootstrapped marks a MetaStoreKeyspace whose bootstrap restore is complete or not needed. Its
-// value is the object's UID, because annotations may be copied to another object.
+// annotationKeyspaceBootstrapped marks a MetaStoreKeyspace whose bootstrap restore is complete or not needed.
+// Its value is the object's UID, because annotations may be copied to another object.
 const annotationBootstrapped = "metastore.io/begun"
 
-// IsBootstrapped reports whether a keyspace is no longer waiting for its bootstrap restore. If the object was
-// replaced without its annotations, its status still names the Secret, which is created only after the
-// restore.
+// IsKeyspaceBootstrapped reports whether a keyspace is no longer waiting for its bootstrap restore. If the
+// object was replaced without its annotations, its status still names the Secret, which is created only after
+// the restore.
 func IsBootstrapped(k *v1alpha1.MetaStoreKeyspace) bool {
 	return k.Spec.Bootstrap == nil || k.Status.SecretName != "" || k.UID != "" && k.Annotations[annotationBootstrapped] == string(k.UID)
 }
 
-// MarkBootstrapped adds annotationBootstrapped to the annotations of a patch for k.
+// MarkKeyspaceBootstrapped adds annotationKeyspaceBootstrapped to the annotations of a patch for k.
 func MarkBootstrapped(annotations map[string]any, k *v1alpha1.MetaStoreKeyspace) {
 	annotations[annotationBootstrapped] = string(k.UID)
 }
@@ -140,7 +140,7 @@ func (o *observation) sortedPVCs() (pvcs []*corev1.PersistentVolumeClaim) {
 	return pvcs
 }
 
-// completedRequests returns the destructive requests that were completed for this cluster.
+// completedRequestIDs returns the destructive requests that were completed for this cluster.
 func (o *observation) completedRequests() []string {
 	out := CompletedRequests(o.sortedPVCs()...)
 	if o.bootstrapRequest != "" && !slices.Contains(out, o.bootstrapRequest) {
@@ -149,24 +149,25 @@ func (o *observation) completedRequests() []string {
 	return out
 }
 
-// ApprovalForRestore returns the value of AnnotationRecoverQuorum with which a MetaStoreRestore forces a new
-// cluster.
+// RecoveryApprovalForRestore returns the value of AnnotationRecoverQuorum with which a MetaStoreRestore
+// forces a new cluster.
 func ApprovalForRestore(r *v1alpha1.MetaStoreRestore) string {
 	return r.Spec.ClusterName + "/restore/" + r.Name
 }
 
-// ApprovalRequest returns the request ID for a value of AnnotationRecoverQuorum.
+// RecoveryApprovalRequestID returns the request ID for a value of AnnotationRecoverQuorum.
 func ApprovalRequest(value string) string { return "recover-quorum=" + value }
 
-// RecoveryApproved reports whether the cluster's annotation approves forcing a new cluster and has not been
-// used before. The value must start with the cluster's name, to guard against annotating the wrong cluster.
+// IsQuorumRecoveryApproved reports whether the cluster's annotation approves forcing a new cluster and has
+// not been used before. The value must start with the cluster's name, to guard against annotating the wrong
+// cluster.
 func RecoveryApproved(c *v1alpha1.MetaStoreCluster, requests []string) bool {
 	value := c.Annotations[v1alpha1.AnnotationRecoverQuorum]
 	return (value == c.Name || strings.HasPrefix(value, c.Name+"/")) && !strings.ContainsAny(value, " \t\r\n") &&
 		!slices.Contains(requests, ApprovalRequest(value))
 }
 
-// NextApproval returns the next unused value for AnnotationRecoverQuorum.
+// NextRecoveryApprovalValue returns the next unused value for AnnotationRecoverQuorum.
 func NextApproval(c *v1alpha1.MetaStoreCluster, requests []string) string {
 	value := c.Name
 	for n := 2; slices.Contains(requests, ApprovalRequest(value)); n++ {

@@ -15,8 +15,8 @@ import (
 // reasonQuotaLowered is the reason of ConfigValid when the effective quota is lower than the spec requests.
 const reasonQuotaLowered = "QuotaLowered"
 
-// conditions returns all conditions of the observed cluster. Reconciling and Stalled follow the kstatus
-// convention and are absent unless they are True.
+// computeConditions returns all conditions of the observed cluster. Reconciling and Stalled follow the
+// kstatus convention and are absent unless they are True.
 func (r *Reconciler) conditions(o *observation, d plan.Decision, actErr error) []metav1.Condition {
 	all := append([]metav1.Condition(nil), o.cluster.Status.Conditions...)
 	set := func(conditionType string, c metav1.Condition) {
@@ -82,8 +82,8 @@ func (r *Reconciler) conditions(o *observation, d plan.Decision, actErr error) [
 	return all
 }
 
-// ready returns the Ready condition, which is True if the cluster is serving and fully reconciled. Otherwise
-// it carries the most important reason.
+// readyCondition returns the Ready condition, which is True if the cluster is serving and fully reconciled.
+// Otherwise it carries the most important reason.
 func (o *observation) ready(d plan.Decision, actErr error, available, members, upToDate metav1.Condition) metav1.Condition {
 	switch {
 	case actErr != nil:
@@ -114,8 +114,8 @@ func (o *observation) ready(d plan.Decision, actErr error, available, members, u
 	return kube.True("AllMembersReady", members.Message)
 }
 
-// available returns the Available condition, which is True if the cluster has quorum. It is Unknown if the
-// pods are ready but the operator cannot reach them.
+// availableCondition returns the Available condition, which is True if the cluster has quorum. It is Unknown
+// if the pods are ready but the operator cannot reach them.
 func (o *observation) available() metav1.Condition {
 	switch {
 	case o.state.MembershipKnown:

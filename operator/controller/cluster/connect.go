@@ -12,13 +12,13 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// Connection tells other controllers how to connect to the members of a cluster.
+// MemberConnection tells other controllers how to connect to the members of a cluster.
 type Connection struct {
 	// Endpoints holds the client URLs of the voters that were ready at the last reconcile, or of all voters
 	// if none was. Learners are excluded, because they reject most RPCs.
 	Endpoints   []string
 	Credentials member.Credentials
-	// ClientTLS is the weakest client TLS mode among the members: Disabled if any member has no TLS, and
+	// ClientTLSMode is the weakest client TLS mode among the members: Disabled if any member has no TLS, and
 	// Required only if every member requires it.
 	ClientTLS v1alpha1.TLSMode
 	// CABundle holds the PEM-encoded CAs that verify the members' server certificates. It is empty without
@@ -26,8 +26,8 @@ type Connection struct {
 	CABundle []byte
 }
 
-// Connect returns the information needed to connect to the members of a cluster. It contacts no member and
-// changes nothing.
+// ResolveMemberConnection returns the information needed to connect to the members of a cluster. It contacts
+// no member and changes nothing.
 func (r *Reconciler) Connect(ctx context.Context, c *v1alpha1.MetaStoreCluster) (*Connection, error) {
 	o := r.newObservation(r.Client, c)
 	o.expanded = c
@@ -70,7 +70,7 @@ func (o *observation) lastKnownVoterURLs() []string {
 	return all
 }
 
-// commonClientTLS returns the weakest client TLS mode among the members.
+// weakestClientTLSMode returns the weakest client TLS mode among the members.
 func (o *observation) commonClientTLS() v1alpha1.TLSMode {
 	modes := o.modesInUse()
 	has := func(mode v1alpha1.TLSMode) bool {

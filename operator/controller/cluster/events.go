@@ -9,9 +9,9 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// deservesEvent reports whether a step is a state change that users care about: members start, join, restart
-// or leave, or something happens to their data. The bookkeeping around such a change appears only in the
-// operator's log and in status.operation.
+// shouldEmitEvent reports whether a step is a state change that users care about: members start, join,
+// restart or leave, or something happens to their data. The bookkeeping around such a change appears only in
+// the operator's log and in status.operation.
 func deservesEvent(d plan.Decision) bool {
 	switch d.Step.Action {
 	case plan.ApplyObject, plan.WriteSettings, plan.DropSet, plan.RecordMember, plan.KeepPod, plan.ReleasePod,
@@ -32,7 +32,7 @@ func deservesEvent(d plan.Decision) bool {
 	return true
 }
 
-// announceReady emits an event when the cluster becomes Ready, which marks the end of an operation.
+// emitReadyEvent emits an event when the cluster becomes Ready, which marks the end of an operation.
 func (r *Reconciler) announceReady(o *observation, updated *v1alpha1.MetaStoreCluster) {
 	ready := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionReady)
 	if ready.Status == metav1.ConditionTrue && !meta.IsStatusConditionTrue(o.cluster.Status.Conditions, v1alpha1.ConditionReady) {

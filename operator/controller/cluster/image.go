@@ -17,8 +17,8 @@ import (
 // that introduced it. The template is not reliable for this, because a webhook may rewrite its image.
 const annotationImage = "metastore.io/image"
 
-// image returns the image of new pods, from the StatefulSet or else from the status. It is empty until the
-// first StatefulSet is created.
+// currentImage returns the image of new pods, from the StatefulSet or else from the status. It is empty until
+// the first StatefulSet is created.
 func (o *observation) image() string {
 	if o.statefulSet != nil {
 		for _, c := range o.statefulSet.Spec.Template.Spec.Containers {
@@ -41,12 +41,13 @@ func (o *observation) appliedImage() string {
 	return o.image()
 }
 
-// Image returns the image for a cluster's members and for its Jobs. serverImage is the operator's default.
+// MemberImage returns the image for a cluster's members and for its Jobs. serverImage is the operator's
+// default.
 func Image(c *v1alpha1.MetaStoreCluster, serverImage string) string {
 	return resources.Image(&c.Spec, baseImage(c, c.Status.Image, serverImage))
 }
 
-// baseImage returns the image that supplies whatever the spec omits. If the spec sets neither image nor
+// fallbackImage returns the image that supplies whatever the spec omits. If the spec sets neither image nor
 // version, the cluster keeps its own default, so that upgrading to an operator with a different default does
 // not restart members.
 func baseImage(c *v1alpha1.MetaStoreCluster, running, serverImage string) string {
@@ -59,8 +60,8 @@ func baseImage(c *v1alpha1.MetaStoreCluster, running, serverImage string) string
 	return cmp.Or(c.Status.DefaultImage, running, serverImage)
 }
 
-// defaultImage returns the baseImage of an observed cluster. When the image is removed from the spec, members
-// return to the default image, but never to an older version than they are running.
+// defaultImage returns the fallbackImage of an observed cluster. When the image is removed from the spec,
+// members return to the default image, but never to an older version than they are running.
 func (r *Reconciler) defaultImage(o *observation) string {
 	c := o.cluster
 	image := baseImage(c, o.appliedImage(), r.ServerImage)
@@ -86,7 +87,7 @@ func (r *Reconciler) nextDefaultImage(o *observation) string {
 
 func usesDefaultImage(s *v1alpha1.MetaStoreClusterSpec) bool { return s.Image == "" && s.Version == "" }
 
-// allRunImage reports whether every member is ready and runs image.
+// allMembersRunImage reports whether every member is ready and runs image.
 func (o *observation) allRunImage(image string) bool {
 	return o.appliedImage() == image && o.upToDate().Status == metav1.ConditionTrue && o.allMembersReady().Status == metav1.ConditionTrue
 }
@@ -105,9 +106,9 @@ func (o *observation) imageChanging() bool {
 	return false
 }
 
-// keepsImage reports whether new pods must still use the previous image. That is the case if the spec
-// requires a pre-update backup and some members have to start first, for example after hibernation. An image
-// whose pods fail to start is not kept.
+// mustKeepPreviousImage reports whether new pods must still use the previous image. That is the case if the
+// spec requires a pre-update backup and some members have to start first, for example after hibernation. An
+// image whose pods fail to start is not kept.
 func (o *observation) keepsImage() bool {
 	w, u := &o.state, o.cluster.Spec.Update
 	switch {

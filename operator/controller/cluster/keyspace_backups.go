@@ -10,7 +10,7 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// keyspaceBackups finds the MetaStoreKeyspaces that need the cluster for a final backup. A failure is
+// observeKeyspaceBackups finds the MetaStoreKeyspaces that need the cluster for a final backup. A failure is
 // passed to the planner, because it must delay only a deletion.
 func (r *Reconciler) keyspaceBackups(ctx context.Context, o *observation) (out plan.KeyspaceBackups) {
 	if o.cluster.Spec.Keyspaces == nil || o.isOrphaned() {

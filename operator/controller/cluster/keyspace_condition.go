@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// keyspacesReady returns the KeyspacesReady condition. ok is false if spec.keyspaces is not set.
+// keyspacesReadyCondition returns the KeyspacesReady condition. ok is false if spec.keyspaces is not set.
 func (r *Reconciler) keyspacesReady(o *observation) (c metav1.Condition, ok bool) {
 	if o.cluster.Spec.Keyspaces == nil {
 		return c, false

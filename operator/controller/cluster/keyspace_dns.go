@@ -28,18 +28,18 @@ const maxDNSChangesPerReconcile = 20
 // keyspaceDNSState is the observed state of the objects that provide the keyspaces' DNS names: a headless
 // Service and its EndpointSlices. Members do not depend on them, so their problems block nothing else.
 type keyspaceDNSState struct {
-	// toApply holds the objects that are missing or out of date, and toDelete those that are no longer
-	// needed.
+	// objectsToApply holds the objects that are missing or out of date, and objectsToDelete those that are no
+	// longer needed.
 	toApply, toDelete []client.Object
-	// addresses holds the cluster IPs of the client Service, which the keyspace names resolve to.
+	// clientServiceIPs holds the cluster IPs of the client Service, which the keyspace names resolve to.
 	addresses []string
-	// versions holds the resource versions of the observed EndpointSlices, by name. A slice is replaced only
-	// if it is unchanged, because its new content is derived from the observed one.
+	// resourceVersionBySliceName holds the resource versions of the observed EndpointSlices, by name. A slice
+	// is replaced only if it is unchanged, because its new content is derived from the observed one.
 	versions map[string]string
 	firstProblem
 }
 
-// clusterOfKeyspace maps a MetaStoreKeyspace to its cluster.
+// mapKeyspaceToCluster maps a MetaStoreKeyspace to its cluster.
 func clusterOfKeyspace(_ context.Context, o client.Object) []reconcile.Request {
 	k, ok := o.(*v1alpha1.MetaStoreKeyspace)
 	if !ok {
@@ -48,7 +48,7 @@ func clusterOfKeyspace(_ context.Context, o client.Object) []reconcile.Request {
 	return []reconcile.Request{{NamespacedName: KeyOf(k)}}
 }
 
-// KeyOf returns the namespace and name of the cluster that a MetaStoreKeyspace references.
+// ClusterKeyForKeyspace returns the namespace and name of the cluster that a MetaStoreKeyspace references.
 func KeyOf(k *v1alpha1.MetaStoreKeyspace) types.NamespacedName {
 	return types.NamespacedName{Namespace: cmp.Or(k.Spec.ClusterRef.Namespace, k.Namespace), Name: k.Spec.ClusterRef.Name}
 }
@@ -134,7 +134,7 @@ func (r *Reconciler) queueDNSObject(o *observation, kind string, desired, live c
 	}
 }
 
-// keyspaceSlices returns the EndpointSlices that the operator has created for keyspace DNS names.
+// listKeyspaceEndpointSlices returns the EndpointSlices that the operator has created for keyspace DNS names.
 func (r *Reconciler) keyspaceSlices(ctx context.Context, o *observation) ([]discoveryv1.EndpointSlice, error) {
 	list := &discoveryv1.EndpointSliceList{}
 	err := r.optionalCache.Reader(ctx, &discoveryv1.EndpointSlice{}, r.Live).List(ctx, list,
@@ -162,7 +162,7 @@ func (r *Reconciler) listKeyspaces(ctx context.Context, o *observation) ([]*v1al
 	return out, nil
 }
 
-// servedKeyspaces returns the names of the keyspaces that the cluster serves.
+// servedKeyspaceNames returns the names of the keyspaces that the cluster serves.
 func (r *Reconciler) servedKeyspaces(ctx context.Context, o *observation) ([]string, error) {
 	all, err := r.listKeyspaces(ctx, o)
 	if err != nil {
@@ -187,7 +187,8 @@ func awaitsFinalBackup(k *v1alpha1.MetaStoreKeyspace) bool {
 	return k.DeletionTimestamp != nil && k.Spec.DeletionPolicy == v1alpha1.KeyspaceBackup && controllerutil.ContainsFinalizer(k, v1alpha1.FinalizerKeyspace)
 }
 
-// namespaceFilter returns a function that reports whether the cluster allows keyspaces from a namespace.
+// allowedNamespaceFilter returns a function that reports whether the cluster allows keyspaces from a
+// namespace.
 func (r *Reconciler) namespaceFilter(ctx context.Context, o *observation) (func(namespace string) bool, error) {
 	known := map[string]*corev1.Namespace{}
 	switch {
@@ -213,7 +214,7 @@ func (r *Reconciler) namespaceFilter(ctx context.Context, o *observation) (func(
 	return func(name string) bool { return known[name] != nil && resources.AllowsNamespace(o.cluster, known[name]) }, nil
 }
 
-// keyspaceAwarePods returns the number of pods that are configured with the keyspace domains.
+// countPodsWithKeyspaceDomains returns the number of pods that are configured with the keyspace domains.
 func (o *observation) keyspaceAwarePods() (n int) {
 	for _, p := range o.pods {
 		if p.Annotations[resources.AnnotationKeyspaces] != "" {

@@ -31,8 +31,8 @@ func (r *Reconciler) keyspaceDomains(ctx context.Context, o *observation) []stri
 	return resources.KeyspaceDomains(o.cluster, r.Domain)
 }
 
-// serverNames returns the DNS names for the members' certificate on a port. The keyspace wildcards are
-// included as long as the members are configured with the domains, even after spec.keyspaces is removed.
+// certificateDNSNames returns the DNS names for the members' certificate on a port. The keyspace wildcards
+// are included as long as the members are configured with the domains, even after spec.keyspaces is removed.
 func (r *Reconciler) serverNames(o *observation, e resources.CertRole) []string {
 	names := resources.ServerNames(o.cluster, e, r.Domain)
 	if e == resources.RoleClient && o.cluster.Spec.Keyspaces == nil {
@@ -43,9 +43,9 @@ func (r *Reconciler) serverNames(o *observation, e resources.CertRole) []string 
 	return names
 }
 
-// versionWithoutKeyspaces returns a current or desired member version that does not support keyspaces, or ""
-// if there is none. Such a member could restart at any time, and would fail to start with the domains in its
-// configuration.
+// versionLackingKeyspaceSupport returns a current or desired member version that does not support keyspaces,
+// or "" if there is none. Such a member could restart at any time, and would fail to start with the domains
+// in its configuration.
 func (r *Reconciler) versionWithoutKeyspaces(o *observation) string {
 	versions := []string{
 		o.oldestVersion(o.cluster.Status.Version), resources.ImageTag(resources.Image(&o.cluster.Spec, r.defaultImage(o))), resources.ImageTag(o.appliedImage()),
@@ -61,7 +61,7 @@ func (r *Reconciler) versionWithoutKeyspaces(o *observation) string {
 	return ""
 }
 
-// configuredDomains reads the keyspace domains from the members' ConfigMap.
+// keyspaceDomainsInConfigMap reads the keyspace domains from the members' ConfigMap.
 func configuredDomains(configMap *corev1.ConfigMap) []string {
 	if configMap == nil {
 		return nil

@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/operator/controller/kube"
 )
 
-// boundToLostNode reports whether a PVC's volume was lost with the nodes it is bound to, as happens with a
+// pvcBoundToLostNode reports whether a PVC's volume was lost with the nodes it is bound to, as happens with a
 // local disk. It returns false if the operator may not read PersistentVolumes or Nodes because it is
 // namespace-scoped.
 func (r *Reconciler) boundToLostNode(ctx context.Context, c *corev1.PersistentVolumeClaim) (bool, error) {

@@ -72,7 +72,7 @@ func init() {
 	}
 }
 
-// forgetMetrics deletes the series of a deleted cluster.
+// deleteClusterMetrics deletes the series of a deleted cluster.
 func forgetMetrics(namespace, name string) {
 	for _, m := range perClusterMetrics {
 		m.DeletePartialMatch(prometheus.Labels{"namespace": namespace, "cluster": name})
@@ -80,7 +80,7 @@ func forgetMetrics(namespace, name string) {
 	backup.DeleteMetrics(namespace, name)
 }
 
-// countStep counts an executed or failed step. Transient failures are not counted.
+// recordStepMetrics counts an executed or failed step. Transient failures are not counted.
 func (o *observation) countStep(d plan.Decision, err error) {
 	if isTransient(err) {
 		return

@@ -14,11 +14,11 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// reasonPolicyMissing is the reason of NetworkPolicyReady when manual intervention is needed.
+// reasonNetworkPolicyMissing is the reason of NetworkPolicyReady when manual intervention is needed.
 const reasonPolicyMissing = "NetworkPolicyMissing"
 
-// policyState is the observed state of the NetworkPolicy that protects the members' peer port. The cluster
-// works without the policy, so its problems block nothing else.
+// networkPolicyState is the observed state of the NetworkPolicy that protects the members' peer port. The
+// cluster works without the policy, so its problems block nothing else.
 type policyState struct {
 	// toApply is set if the policy is missing or out of date.
 	toApply *networkingv1.NetworkPolicy
@@ -27,7 +27,7 @@ type policyState struct {
 	firstProblem
 }
 
-// diffPolicy determines whether the NetworkPolicy must be applied or deleted.
+// diffNetworkPolicy determines whether the NetworkPolicy must be applied or deleted.
 func (r *Reconciler) diffPolicy(ctx context.Context, o *observation) {
 	name := resources.PeerPolicyName(o.cluster.Name)
 	live, err := r.findPolicy(ctx, o.cluster, name)
@@ -62,9 +62,9 @@ func policyKey(o *observation) string {
 	return "NetworkPolicy/" + resources.PeerPolicyName(o.cluster.Name)
 }
 
-// reconcilePolicy applies or deletes the NetworkPolicy. This is not a planner step, because the planner
-// retries a failed step before it continues, and a broken admission webhook for NetworkPolicies must not
-// block the cluster. A failure is only recorded for the NetworkPolicyReady condition.
+// reconcileNetworkPolicy applies or deletes the NetworkPolicy. This is not a planner step, because the
+// planner retries a failed step before it continues, and a broken admission webhook for NetworkPolicies must
+// not block the cluster. A failure is only recorded for the NetworkPolicyReady condition.
 func (r *Reconciler) reconcilePolicy(ctx context.Context, o *observation) {
 	p := &o.policy
 	if o.state.Deleting || o.state.Spec.Paused {
@@ -88,8 +88,9 @@ func (r *Reconciler) reconcilePolicy(ctx context.Context, o *observation) {
 	}
 }
 
-// findPolicy returns the named NetworkPolicy, or nil if it does not exist. The cache holds only policies with
-// the operator's label, so if the spec requests a policy, a cache miss falls back to the API server.
+// findNetworkPolicy returns the named NetworkPolicy, or nil if it does not exist. The cache holds only
+// policies with the operator's label, so if the spec requests a policy, a cache miss falls back to the API
+// server.
 func (r *Reconciler) findPolicy(ctx context.Context, c *v1alpha1.MetaStoreCluster, name string) (*networkingv1.NetworkPolicy, error) {
 	policies := r.optionalCache.Reader(ctx, &networkingv1.NetworkPolicy{}, r.Live)
 	p, err := kube.Fetch(ctx, policies, c, name, &networkingv1.NetworkPolicy{})
@@ -99,8 +100,8 @@ func (r *Reconciler) findPolicy(ctx context.Context, c *v1alpha1.MetaStoreCluste
 	return kube.Fetch(ctx, r.Live, c, name, &networkingv1.NetworkPolicy{})
 }
 
-// policyReady returns the NetworkPolicyReady condition. ok is false if the spec requests no policy. True
-// means only that the policy exists: the network plugin may not enforce it.
+// networkPolicyReadyCondition returns the NetworkPolicyReady condition. ok is false if the spec requests no
+// policy. True means only that the policy exists: the network plugin may not enforce it.
 func (o *observation) policyReady() (c metav1.Condition, ok bool) {
 	switch {
 	case o.cluster.Spec.NetworkPolicy == nil:

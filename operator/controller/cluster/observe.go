@@ -19,9 +19,9 @@ import (
 	"metastore.io/metastore/operator/tuning"
 )
 
-// observation is a snapshot of a cluster: its Kubernetes objects, the responses of its members, and the state
-// derived from both. It is read-only after observe returns, except that reconcilePolicy, reconcileKeyspaceDNS
-// and reconcileGroups record their results in it.
+// observedCluster is a snapshot of a cluster: its Kubernetes objects, the responses of its members, and the
+// state derived from both. It is read-only after observe returns, except that reconcileNetworkPolicy,
+// reconcileKeyspaceDNS and reconcileRaftGroups record their results in it.
 type observation struct {
 	now time.Time
 	// reader reads either from the caches or directly from the API server.
@@ -32,17 +32,18 @@ type observation struct {
 	configMap   *corev1.ConfigMap
 	pods        map[int]*corev1.Pod
 	pvcs        map[int]*corev1.PersistentVolumeClaim
-	// bootstrapRequest identifies the restore request that the members' data came from, or is empty if that
-	// is unknown. Older operators did not record it on the PVCs.
+	// bootstrapRestoreRequestID identifies the restore request that the members' data came from, or is empty
+	// if that is unknown. Older operators did not record it on the PVCs.
 	bootstrapRequest string
 	access           member.Client
 	view             member.View
-	// expanded is a copy of cluster whose spec.storage.size is the size that the volumes were expanded to.
+	// clusterWithExpandedStorage is a copy of cluster whose spec.storage.size is the size that the volumes
+	// were expanded to.
 	expanded *v1alpha1.MetaStoreCluster
 	tuning   v1alpha1.EffectiveTuning
 	// specErr is the reason why the spec is invalid, or nil.
 	specErr error
-	// backups and schedules hold only the objects that reference this cluster.
+	// backups and backupSchedules hold only the objects that reference this cluster.
 	backups   []v1alpha1.MetaStoreBackup
 	schedules []v1alpha1.MetaStoreBackupSchedule
 	tls       tlsState
@@ -50,25 +51,25 @@ type observation struct {
 	policy    policyState
 	keyspaces keyspaceDNSState
 	upgrade   upgradeState
-	// groups is the new status.groups, or nil if the operator does not manage the Raft groups.
+	// raftGroupsStatus is the new status.groups, or nil if the operator does not manage the Raft groups.
 	groups *v1alpha1.GroupsStatus
-	// modes holds the TLS modes that the pod template should have now.
+	// podTemplateTLSModes holds the TLS modes that the pod template should have now.
 	modes v1alpha1.TLSModes
-	// domains holds the keyspace domains to configure on the members.
+	// keyspaceDomains holds the keyspace domains to configure on the members.
 	domains []string
-	// toApply holds the missing or out-of-date objects by "Kind/name", and applyOrder is the order to apply
-	// them in.
+	// objectsToApplyByName holds the missing or out-of-date objects by "Kind/name", and
+	// objectNamesInApplyOrder is the order to apply them in.
 	toApply    map[string]client.Object
 	applyOrder []string
-	// secretOwners holds the owner references of the operator's existing Secrets, by Secret name.
+	// ownerRefsBySecretName holds the owner references of the operator's existing Secrets, by Secret name.
 	secretOwners map[string][]metav1.OwnerReference
-	// conflicts lists, as "Kind/name", the unmanaged objects whose names the operator needs.
+	// conflictingObjectNames lists, as "Kind/name", the unmanaged objects whose names the operator needs.
 	conflicts []string
-	// clientServiceOwner is the name of another MetaStoreCluster that owns the Service with this cluster's
-	// client Service name, or empty.
+	// clusterOwningClientService is the name of another MetaStoreCluster that owns the Service with this
+	// cluster's client Service name, or empty.
 	clientServiceOwner string
-	// contested has one message for each object that the operator is temporarily not applying, because
-	// someone else keeps reverting its changes.
+	// revertedObjectMessages has one message for each object that the operator is temporarily not applying,
+	// because someone else keeps reverting its changes.
 	contested []string
 	state     plan.State
 }
@@ -139,8 +140,8 @@ func (r *Reconciler) observePVCs(ctx context.Context, o *observation) (err error
 	return err
 }
 
-// maxRecentMembers returns an upper bound on the number of members that the cluster had recently. A
-// hibernated cluster has no pods or replicas, but its ConfigMap still lists all members. Without pods and
+// recentMemberCountUpperBound returns an upper bound on the number of members that the cluster had recently.
+// A hibernated cluster has no pods or replicas, but its ConfigMap still lists all members. Without pods and
 // ConfigMap, the bound is MaxMembers.
 func (o *observation) maxRecentMembers() int {
 	if len(o.pods) == 0 && o.configMap == nil {
@@ -169,9 +170,9 @@ func memberListOptions(cluster client.ObjectKey) []client.ListOption {
 	return []client.ListOption{client.InNamespace(cluster.Namespace), client.MatchingLabels(resources.SelectorLabels(cluster.Name))}
 }
 
-// endpoints returns the client URLs of the members whose server is running, because querying any other would
-// only time out. Members of a previous cluster with the same name are excluded, because they are about to be
-// deleted.
+// runningMemberEndpoints returns the client URLs of the members whose server is running, because querying any
+// other would only time out. Members of a previous cluster with the same name are excluded, because they are
+// about to be deleted.
 func (o *observation) endpoints() []string {
 	var out []string
 	if o.statefulSet != nil {
@@ -191,7 +192,7 @@ func (o *observation) endpoints() []string {
 	return out
 }
 
-// status returns the status that the member at ordinal reported.
+// reportedMemberStatus returns the status that the member at ordinal reported.
 func (o *observation) status(ordinal int) (member.Status, bool) {
 	s, ok := o.view.Status[o.clientURL(ordinal)]
 	return s, ok

@@ -21,19 +21,19 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// nodeDownAfter is how long a node must be NotReady to be considered down.
+// nodeNotReadyGracePeriod is how long a node must be NotReady to be considered down.
 const nodeDownAfter = 30 * time.Second
 
 // kubeletSyncDelay is how long a kubelet may take to notice a pod that was scheduled to its node.
 const kubeletSyncDelay = 10 * time.Second
 
-// staticBindTimeout is how long a PVC without a storage class may wait to be bound to a pre-provisioned
+// staticPVBindTimeout is how long a PVC without a storage class may wait to be bound to a pre-provisioned
 // volume.
 const staticBindTimeout = 10 * time.Second
 
 func ordinals[V any](m map[int]V) []int { return slices.Sorted(maps.Keys(m)) }
 
-// podState converts a pod to the planner's input.
+// toPlannerPod converts a pod to the planner's input.
 func podState(p *corev1.Pod) plan.Pod {
 	f := plan.Pod{
 		Revision:       p.Labels["controller-revision-hash"],
@@ -67,14 +67,15 @@ func podState(p *corev1.Pod) plan.Pod {
 	return f
 }
 
-// wasReady reports whether an unready pod was ready earlier. The kubelet sets Ready to False right after the
-// pod is scheduled, so a later transition time means that the pod has been ready in between.
+// podWasReady reports whether an unready pod was ready earlier. The kubelet sets Ready to False right after
+// the pod is scheduled, so a later transition time means that the pod has been ready in between.
 func wasReady(p *corev1.Pod, ready *corev1.PodCondition) bool {
 	scheduled := kube.PodCondition(p, corev1.PodScheduled)
 	return scheduled != nil && ready.LastTransitionTime.Sub(scheduled.LastTransitionTime.Time) > kubeletSyncDelay
 }
 
-// startProblem explains what the user must fix before the kubelet can start the server, or returns "".
+// containerStartProblem explains what the user must fix before the kubelet can start the server, or returns
+// "".
 func startProblem(p *corev1.Pod, s *corev1.ContainerStatus) string {
 	if s.State.Waiting == nil {
 		return ""
@@ -114,7 +115,7 @@ func exitCode(s *corev1.ContainerStatus) int {
 	return 0
 }
 
-// waitingReason returns the kubelet's or scheduler's reason why the server is not running.
+// podWaitingReason returns the kubelet's or scheduler's reason why the server is not running.
 func waitingReason(p *corev1.Pod) string {
 	if s := serverContainerStatus(p); s != nil {
 		switch {
@@ -135,7 +136,7 @@ func waitingReason(p *corev1.Pod) string {
 	return ""
 }
 
-// violatesSpread reports whether the scheduler has rejected a node because of a topology spread
+// violatesTopologySpread reports whether the scheduler has rejected a node because of a topology spread
 // constraint. Only the message of the condition PodScheduled says so.
 func violatesSpread(scheduled *corev1.PodCondition) bool {
 	return strings.Contains(scheduled.Message, "topology spread constraints")
@@ -166,8 +167,8 @@ func (r *Reconciler) fillNodeState(ctx context.Context, now time.Time, name stri
 	return nil
 }
 
-// volumeState converts a PVC to the planner's input. The storage class of a bound PVC is read only if the PVC
-// is too small or may need automatic expansion.
+// toPlannerVolume converts a PVC to the planner's input. The storage class of a bound PVC is read only if the
+// PVC is too small or may need automatic expansion.
 func (r *Reconciler) volumeState(ctx context.Context, c *corev1.PersistentVolumeClaim, wantBytes int64, mayGrow bool) (plan.Volume, error) {
 	f := plan.Volume{
 		CreatedAt:    c.CreationTimestamp.Time,
@@ -222,8 +223,8 @@ func (r *Reconciler) checkStorageClass(ctx context.Context, class *string) (stri
 	return "", err
 }
 
-// expandable reports whether a storage class allows volume expansion. If the operator may not read
-// StorageClasses, it returns true and lets the API server decide when the PVC is patched.
+// storageClassAllowsExpansion reports whether a storage class allows volume expansion. If the operator may
+// not read StorageClasses, it returns true and lets the API server decide when the PVC is patched.
 func (r *Reconciler) expandable(ctx context.Context, class *string) (bool, error) {
 	if class == nil || *class == "" {
 		return false, nil
@@ -241,7 +242,7 @@ func (r *Reconciler) expandable(ctx context.Context, class *string) (bool, error
 	return sc.AllowVolumeExpansion != nil && *sc.AllowVolumeExpansion, nil
 }
 
-// memberStates joins the member list with the PVCs and pods. Members cannot be matched by list position,
+// toPlannerMembers joins the member list with the PVCs and pods. Members cannot be matched by list position,
 // which is arbitrary, or by name, which is empty until a member has started.
 func (o *observation) memberStates() []plan.Member {
 	leader := o.leader()
@@ -265,8 +266,8 @@ func (o *observation) memberStates() []plan.Member {
 	return out
 }
 
-// ordinalByPVC returns the ordinal whose PVC records m, or -1. The PVC is more reliable than the peer URL,
-// which can be edited manually or become stale when the volumes move to another namespace.
+// memberOrdinalFromPVC returns the ordinal whose PVC records m, or -1. The PVC is more reliable than the peer
+// URL, which can be edited manually or become stale when the volumes move to another namespace.
 func (o *observation) ordinalByPVC(m member.Member) int {
 	for _, ordinal := range ordinals(o.pvcs) {
 		a := o.pvcs[ordinal].Annotations
@@ -277,8 +278,8 @@ func (o *observation) ordinalByPVC(m member.Member) int {
 	return -1
 }
 
-// ordinalByURL returns the ordinal in the peer URL of m, and whether that URL uses https. The ordinal is -1
-// if the URL does not belong to a pod of this cluster.
+// memberOrdinalFromPeerURL returns the ordinal in the peer URL of m, and whether that URL uses https. The
+// ordinal is -1 if the URL does not belong to a pod of this cluster.
 func (o *observation) ordinalByURL(m member.Member) (ordinal int, secure bool) {
 	for _, raw := range m.PeerURLs {
 		u, err := url.Parse(raw)
@@ -294,7 +295,7 @@ func (o *observation) ordinalByURL(m member.Member) (ordinal int, secure bool) {
 	return -1, secure
 }
 
-// leader returns the leader as reported by the responding member with the highest term, or 0 if that member
+// leaderID returns the leader as reported by the responding member with the highest term, or 0 if that member
 // has none.
 func (o *observation) leader() member.ID {
 	var best member.Status
@@ -306,7 +307,7 @@ func (o *observation) leader() member.ID {
 	return best.Leader
 }
 
-// commitIndex returns the highest commit index that any member reports.
+// highestCommitIndex returns the highest commit index that any member reports.
 func (o *observation) commitIndex() uint64 {
 	var index uint64
 	for _, s := range o.view.Status {
@@ -317,7 +318,7 @@ func (o *observation) commitIndex() uint64 {
 
 func formatID(id uint64) string { return strconv.FormatUint(id, 16) }
 
-// parseID is the inverse of formatID. It returns 0 for invalid input.
+// parseHexID is the inverse of formatHexID. It returns 0 for invalid input.
 func parseID(s string) uint64 {
 	id, err := strconv.ParseUint(s, 16, 64)
 	if err != nil {

@@ -15,9 +15,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// isManaged reports whether the operator created an object for this cluster or for a previous cluster with
-// the same name. The operator must not adopt other objects, which it would modify and then delete with the
-// cluster.
+// isManagedByOperator reports whether the operator created an object for this cluster or for a previous
+// cluster with the same name. The operator must not adopt other objects, which it would modify and then
+// delete with the cluster.
 func isManaged(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
 	if owner := metav1.GetControllerOf(o); owner != nil {
 		return owner.UID == c.UID || owner.Kind == v1alpha1.KindMetaStoreCluster && owner.Name == c.Name
@@ -25,9 +25,9 @@ func isManaged(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
 	return o.GetLabels()[kube.LabelManagedBy] == resources.FieldManager || kube.WasApplied(o)
 }
 
-// fetchManaged gets an object that the operator manages, or nil if it does not exist. If an unmanaged object
-// has the name, its "Kind/name" is added to o.conflicts. A cache miss falls back to the API server, because
-// the caches hold only objects with the operator's labels.
+// fetchManagedObject gets an object that the operator manages, or nil if it does not exist. If an unmanaged
+// object has the name, its "Kind/name" is added to o.conflictingObjectNames. A cache miss falls back to the
+// API server, because the caches hold only objects with the operator's labels.
 func fetchManaged[T client.Object](ctx context.Context, r *Reconciler, o *observation, kind, name string, into T) (T, error) {
 	var zero T
 	for _, reader := range []client.Reader{o.reader, r.Live} {
@@ -50,8 +50,8 @@ func fetchManaged[T client.Object](ctx context.Context, r *Reconciler, o *observ
 	return zero, nil
 }
 
-// leftover returns the "Kind/name" of an object that is about to be garbage collected with a previous cluster
-// of the same name, or "". No such object remains once this cluster has served.
+// previousClusterObjectName returns the "Kind/name" of an object that is about to be garbage collected with a
+// previous cluster of the same name, or "". No such object remains once this cluster has served.
 func (o *observation) leftover() string {
 	if o.cluster.Status.ClusterID != "" {
 		return ""
@@ -77,7 +77,8 @@ func OwnedByPreviousCluster(object client.Object, c *v1alpha1.MetaStoreCluster) 
 	})
 }
 
-// misroutedCondition returns the Ready condition for a cluster whose clients are routed to another cluster.
+// misroutedClientsCondition returns the Ready condition for a cluster whose clients are routed to another
+// cluster.
 func (o *observation) misroutedCondition() metav1.Condition {
 	return kube.False(plan.ReasonNameTaken, fmt.Sprintf(
 		"Service %s belongs to MetaStoreCluster %s, so this cluster's clients are routed there; move the data to a cluster with a different name", resources.ClientServiceName(o.cluster.Name), o.clientServiceOwner))

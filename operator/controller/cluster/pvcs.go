@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	// annotationCluster and annotationMember record on a PVC the IDs of the cluster and the member whose data
-	// it holds.
+	// annotationClusterID and annotationMemberID record on a PVC the IDs of the cluster and the member whose
+	// data it holds.
 	annotationCluster = plan.AnnotationCluster
 	annotationMember  = "metastore.io/member-id"
 	// annotationPeerTLS is "true" on a PVC whose member has an https peer URL.
@@ -78,22 +78,22 @@ func hasOperatorMetadata(pvc *corev1.PersistentVolumeClaim) bool {
 	return hasBackupFinalizer(pvc)
 }
 
-// ownedBy reports whether the cluster is an owner of the PVC, so that both are deleted together.
+// pvcOwnedByCluster reports whether the cluster is an owner of the PVC, so that both are deleted together.
 func ownedBy(pvc *corev1.PersistentVolumeClaim, c *v1alpha1.MetaStoreCluster) bool {
 	return slices.ContainsFunc(pvc.OwnerReferences, func(r metav1.OwnerReference) bool { return r.UID == c.UID })
 }
 
-// isOrphaned reports whether the cluster is being deleted with orphan propagation (kubectl delete
-// --cascade=orphan), which retains its pods and volumes. Kubernetes first removes the StatefulSet's owner
-// reference, and then the cluster's orphan finalizer.
+// isDeletedWithOrphanPolicy reports whether the cluster is being deleted with orphan propagation (kubectl
+// delete --cascade=orphan), which retains its pods and volumes. Kubernetes first removes the StatefulSet's
+// owner reference, and then the cluster's orphan finalizer.
 func (o *observation) isOrphaned() bool {
 	c := o.cluster
 	return c.DeletionTimestamp != nil &&
 		(slices.Contains(c.Finalizers, metav1.FinalizerOrphanDependents) || o.statefulSet != nil && metav1.GetControllerOf(o.statefulSet) == nil)
 }
 
-// missingLabels returns the selector labels that a member's PVC lacks. A pre-created PVC may have none, and
-// restores would not find it. Labels that have a different value are left unchanged.
+// missingSelectorLabels returns the selector labels that a member's PVC lacks. A pre-created PVC may have
+// none, and restores would not find it. Labels that have a different value are left unchanged.
 func missingLabels(c *v1alpha1.MetaStoreCluster, pvc *corev1.PersistentVolumeClaim) map[string]string {
 	out := resources.SelectorLabels(c.Name)
 	maps.DeleteFunc(out, func(name, _ string) bool { _, ok := pvc.Labels[name]; return ok })
@@ -115,8 +115,8 @@ func finalizerPatch(o client.Object, finalizer string, on bool) map[string]any {
 	return map[string]any{"metadata": map[string]any{"finalizers": list, "resourceVersion": o.GetResourceVersion()}}
 }
 
-// releasePVCs removes the backup finalizer from the PVCs of a cluster that no longer exists. The PVCs still
-// have it if someone removed the cluster's finalizer manually.
+// removePVCFinalizers removes the backup finalizer from the PVCs of a cluster that no longer exists. The PVCs
+// still have it if someone removed the cluster's finalizer manually.
 func (r *Reconciler) releasePVCs(ctx context.Context, cluster client.ObjectKey) error {
 	pvcs, err := MemberPVCs(ctx, r.Client, r.Live, cluster, MaxMembers, nil)
 	if err != nil {
@@ -132,8 +132,8 @@ func (r *Reconciler) releasePVCs(ctx context.Context, cluster client.ObjectKey) 
 	return nil
 }
 
-// ownerPatch returns a patch that adds the cluster to the owners of a PVC or removes it. Kubernetes garbage
-// collects an owned PVC with the cluster. The reference is not a controller reference.
+// pvcOwnerRefPatch returns a patch that adds the cluster to the owners of a PVC or removes it. Kubernetes
+// garbage collects an owned PVC with the cluster. The reference is not a controller reference.
 func ownerPatch(o *observation, pvc *corev1.PersistentVolumeClaim, own bool) map[string]any {
 	refs := slices.DeleteFunc(slices.Clone(pvc.OwnerReferences), func(r metav1.OwnerReference) bool { return r.UID == o.cluster.UID })
 	if own {
@@ -176,14 +176,14 @@ func (r *Reconciler) executePVCStep(ctx context.Context, o *observation, s plan.
 	return kube.DeleteObserved(ctx, r.Client, pvc)
 }
 
-// sizePatch returns a patch that sets the storage request of a PVC.
+// pvcSizePatch returns a patch that sets the storage request of a PVC.
 func sizePatch(bytes int64) map[string]any {
 	return map[string]any{"spec": map[string]any{"resources": map[string]any{"requests": map[string]any{
 		string(corev1.ResourceStorage): resource.NewQuantity(bytes, resource.BinarySI).String(),
 	}}}}
 }
 
-// identityAnnotations returns the annotations that record whose data a PVC holds.
+// memberIdentityAnnotations returns the annotations that record whose data a PVC holds.
 func identityAnnotations(o *observation, s plan.Step, pvc *corev1.PersistentVolumeClaim) map[string]any {
 	var secure, token any // nil removes the annotation
 	if t := o.clusterToken(); t != "" {
@@ -203,8 +203,7 @@ func identityAnnotations(o *observation, s plan.Step, pvc *corev1.PersistentVolu
 	return annotations
 }
 
-// RecordedCluster returns the hexadecimal ID of the cluster whose data a PVC holds, or "" if none is
-// recorded.
+// ClusterIDOnPVC returns the hexadecimal ID of the cluster whose data a PVC holds, or "" if none is recorded.
 func RecordedCluster(pvc *corev1.PersistentVolumeClaim) string {
 	return pvc.Annotations[annotationCluster]
 }

@@ -21,38 +21,38 @@ import (
 )
 
 const (
-	// loadWindow is how long the load on the Raft groups is measured before each decision.
+	// loadMeasurementWindow is how long the load on the Raft groups is measured before each decision.
 	loadWindow = 5 * time.Minute
-	// loadMaxAge is how long one measurement may be used for further keyspace moves.
+	// maxLoadMeasurementAge is how long one measurement may be used for further keyspace moves.
 	loadMaxAge = 30 * time.Minute
-	// moveTimeout is how long the operator waits for a keyspace move before it tries other keyspaces.
+	// keyspaceMoveTimeout is how long the operator waits for a keyspace move before it tries other keyspaces.
 	moveTimeout = 30 * time.Minute
 
 	reasonLoadUnknown = "LoadUnknown"
 )
 
-// balancer is the in-memory state for balancing the load across one cluster's Raft groups. A restarted
-// operator starts a new measurement.
+// raftGroupBalancer is the in-memory state for balancing the load across one cluster's Raft groups. A
+// restarted operator starts a new measurement.
 type balancer struct {
 	cluster types.UID
-	// firstSample starts the current measurement window. It is nil if no measurement is running.
+	// windowStartSample starts the current measurement window. It is nil if no measurement is running.
 	firstSample *groups.Sample
-	// load is the latest measurement, updated with the keyspace moves since then. It is nil if there is
+	// latestLoad is the latest measurement, updated with the keyspace moves since then. It is nil if there is
 	// nothing to decide.
 	load      *groups.Load
 	changedAt time.Time
-	// failedMoves holds the keyspaces that could not be moved. They are not retried until the cluster
-	// changes.
+	// moveFailedByKeyspace holds the keyspaces that could not be moved. They are not retried until the
+	// cluster changes.
 	failedMoves map[string]bool
-	// move is the keyspace move in progress since moveStartedAt, or nil. moveAccepted is true once the
-	// members have started it.
+	// activeKeyspaceMove is the keyspace move in progress since moveStartedAt, or nil. moveAccepted is true
+	// once the members have started it.
 	move          *groups.Decision
 	moveStartedAt time.Time
 	moveAccepted  bool
 }
 
-// balancers holds the balancer of each cluster whose Raft groups the operator manages. Each cluster is
-// reconciled by one goroutine at a time, which owns its balancer during the reconcile.
+// raftGroupBalancerRegistry holds the balancer of each cluster whose Raft groups the operator manages. Each
+// cluster is reconciled by one goroutine at a time, which owns its balancer during the reconcile.
 type balancers struct {
 	mu        sync.Mutex
 	byCluster map[types.NamespacedName]*balancer
@@ -78,8 +78,8 @@ func (s *balancers) forget(cluster types.NamespacedName) {
 	delete(s.byCluster, cluster)
 }
 
-// maxGroups returns the maximum number of Raft groups for the cluster. If it is 1, the operator never queries
-// the groups.
+// maxRaftGroups returns the maximum number of Raft groups for the cluster. If it is 1, the operator never
+// queries the groups.
 func maxGroups(c *v1alpha1.MetaStoreCluster) int {
 	if c.Spec.Keyspaces == nil {
 		return 1
@@ -87,7 +87,7 @@ func maxGroups(c *v1alpha1.MetaStoreCluster) int {
 	return int(ptr.Deref(c.Spec.Keyspaces.MaxGroups, 1))
 }
 
-// reconcileGroups adds a Raft group or moves a keyspace if that balances the load. These are not planner
+// reconcileRaftGroups adds a Raft group or moves a keyspace if that balances the load. These are not planner
 // steps: they are taken only when the planner has nothing left to do.
 func (r *Reconciler) reconcileGroups(ctx context.Context, o *observation, d plan.Decision) {
 	if maxGroups(o.cluster) <= 1 || o.state.Deleting {
@@ -130,7 +130,7 @@ func (r *Reconciler) reconcileGroups(ctx context.Context, o *observation, d plan
 	}
 }
 
-// measureGroups starts a load measurement, or completes it once loadWindow has elapsed.
+// measureRaftGroupLoad starts a load measurement, or completes it once loadMeasurementWindow has elapsed.
 func (r *Reconciler) measureGroups(ctx context.Context, o *observation, g *balancer) error {
 	if g.load != nil && o.now.Before(g.load.At.Add(loadMaxAge)) || g.move != nil {
 		return nil
@@ -161,8 +161,8 @@ func (r *Reconciler) measureGroups(ctx context.Context, o *observation, g *balan
 	return nil
 }
 
-// capCPUs caps each member's CPU count at the CPU limit of its container, because the Go runtime never
-// reports fewer than two CPUs.
+// capCPUCountsAtLimit caps each member's CPU count at the CPU limit of its container, because the Go runtime
+// never reports fewer than two CPUs.
 func (o *observation) capCPUs(all map[member.ID]member.CPUUsage) {
 	if o.cluster.Spec.Resources == nil {
 		return
@@ -175,7 +175,7 @@ func (o *observation) capCPUs(all map[member.ID]member.CPUUsage) {
 	}
 }
 
-// addGroup adds a Raft group. The group may exist even if the RPC fails, so after a failure nothing is
+// addRaftGroup adds a Raft group. The group may exist even if the RPC fails, so after a failure nothing is
 // decided until the next measurement has counted the groups.
 func (r *Reconciler) addGroup(ctx context.Context, o *observation, g *balancer, d groups.Decision) {
 	id, err := o.access.AddGroup(ctx, o.voterEndpoints())
@@ -231,9 +231,9 @@ func (r *Reconciler) recordGroupFailure(ctx context.Context, o *observation, d g
 	r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s; this step failed: %v", d.Message, err)
 }
 
-// setGroupsStatus sets the reason and message in status.groups. The previous result is kept while the next
-// measurement runs. While the load is unknown, the first error is kept, because the text of later errors may
-// differ each time.
+// setRaftGroupsStatus sets the reason and message in status.groups. The previous result is kept while the
+// next measurement runs. While the load is unknown, the first error is kept, because the text of later errors
+// may differ each time.
 func (o *observation) setGroupsStatus(reason, message string) {
 	if reason == groups.ReasonMeasuring && groups.IsResult(o.groups.Reason) || reason == reasonLoadUnknown && o.groups.Reason == reason {
 		return
@@ -241,8 +241,8 @@ func (o *observation) setGroupsStatus(reason, message string) {
 	o.groups.Reason, o.groups.Message = reason, message
 }
 
-// freeBytesForMove returns the maximum size of a keyspace that can be moved. Members store the keyspace twice
-// during the move, and 20% of each member's quota must remain free.
+// freeBytesForKeyspaceMove returns the maximum size of a keyspace that can be moved. Members store the
+// keyspace twice during the move, and 20% of each member's quota must remain free.
 func (o *observation) freeBytesForMove() int64 {
 	var minFree int64
 	for i, m := range o.state.Members {
@@ -254,7 +254,7 @@ func (o *observation) freeBytesForMove() int64 {
 	return minFree
 }
 
-// groupChangePending reports whether another change to the Raft groups is expected soon.
+// raftGroupChangePending reports whether another change to the Raft groups is expected soon.
 func (o *observation) groupChangePending() bool {
 	return o.groups != nil && groups.IsStep(o.groups.Reason)
 }

@@ -1,6 +1,6 @@
 // Package cluster is the controller for MetaStoreClusters. Each reconcile has four phases: observe reads the
-// Kubernetes objects and queries the members, plan.Next decides on one step, act executes it, and
-// updateStatus writes the status from the same observation.
+// Kubernetes objects and queries the members, plan.Next decides on one step, executeAndRecordStep executes
+// it, and updateStatus writes the status from the same observation.
 //
 // A reconcile executes at most one step, never sleeps, and updates the status even if the step failed. The
 // NetworkPolicy, the keyspace DNS names and the owners of the CA Secret are reconciled in addition to the
@@ -65,22 +65,22 @@ import (
 type Reconciler struct {
 	// Client reads from caches and writes to the API server.
 	Client client.Client
-	// Live reads directly from the API server. It is used for objects that are rarely needed or are about to
-	// be deleted.
+	// APIReader reads directly from the API server. It is used for objects that are rarely needed or are
+	// about to be deleted.
 	Live client.Reader
-	// Members returns a client for the members of a cluster.
+	// NewMemberClient returns a client for the members of a cluster.
 	Members func(*v1alpha1.MetaStoreCluster, member.Credentials) member.Client
-	// Certificates holds the lifetimes of the certificates that the operator issues.
+	// CertificateLifetimes holds the lifetimes of the certificates that the operator issues.
 	Certificates pki.Lifetimes
-	// Domain is the Kubernetes cluster domain, the suffix of the DNS names in certificates.
+	// ClusterDomain is the Kubernetes cluster domain, the suffix of the DNS names in certificates.
 	Domain string
-	// Namespace is the only namespace that the operator watches, or empty for all namespaces.
+	// WatchNamespace is the only namespace that the operator watches, or empty for all namespaces.
 	Namespace string
-	// Events records failures and the state changes that users care about.
+	// EventRecorder records failures and the state changes that users care about.
 	Events events.EventRecorder
-	// ServerImage is the members' image if the spec sets none.
+	// DefaultServerImage is the members' image if the spec sets none.
 	ServerImage string
-	// Architectures are the node architectures that ServerImage supports; see
+	// ImageArchitectures are the node architectures that DefaultServerImage supports; see
 	// resources.Architectures.
 	Architectures []string
 	// UIDPolicy determines who assigns the user and group IDs of pods.
@@ -89,8 +89,8 @@ type Reconciler struct {
 	Requeue   kube.RequeueIntervals
 	// Now returns the current time.
 	Now func() time.Time
-	// Concurrency is the maximum number of concurrent reconciles. If members do not respond, a reconcile
-	// blocks until the status request times out.
+	// MaxConcurrentReconciles is the maximum number of concurrent reconciles. If members do not respond, a
+	// reconcile blocks until the status request times out.
 	Concurrency int
 
 	contests  kube.ApplyBackoff
@@ -171,7 +171,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	return r.requeue(o, d, actErr)
 }
 
-// requeue returns the result that schedules the next reconcile.
+// requeueResult returns the result that schedules the next reconcile.
 func (r *Reconciler) requeue(o *observation, d plan.Decision, actErr error) (ctrl.Result, error) {
 	switch {
 	case isTransient(actErr):
@@ -190,7 +190,7 @@ func (r *Reconciler) requeue(o *observation, d plan.Decision, actErr error) (ctr
 	return ctrl.Result{RequeueAfter: r.Requeue.Idle}, nil
 }
 
-// isTransient reports whether an action failed only because an object changed after it was observed, or
+// isTransientError reports whether an action failed only because an object changed after it was observed, or
 // because the members are not ready yet. The next reconcile retries, and the failure is not reported.
 func isTransient(err error) bool {
 	return kube.IsStale(err) || errors.Is(err, member.ErrNotReady)

@@ -16,11 +16,11 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// annotationRecovery records on the survivor's PVC the quorum recovery that has started from its data, in the
-// format of status.recovery. Unlike the status, it survives deletion of the MetaStoreCluster.
+// annotationQuorumRecovery records on the survivor's PVC the quorum recovery that has started from its data,
+// in the format of status.recovery. Unlike the status, it survives deletion of the MetaStoreCluster.
 const annotationRecovery = "metastore.io/recovery"
 
-// IsRecovering reports whether a quorum recovery from the data on a PVC is in progress.
+// IsRecoveringQuorum reports whether a quorum recovery from the data on a PVC is in progress.
 func IsRecovering(pvc *corev1.PersistentVolumeClaim) bool {
 	return pvc.Annotations[annotationRecovery] != ""
 }
@@ -59,7 +59,7 @@ func (o *observation) fillRecoveryState() {
 	}
 }
 
-// activeRecovery reads the recovery in progress from the survivor's PVC. r is nil if there is none.
+// activeQuorumRecovery reads the recovery in progress from the survivor's PVC. r is nil if there is none.
 func (o *observation) activeRecovery() (ordinal int, r *v1alpha1.RecoveryStatus) {
 	for _, ordinal := range ordinals(o.pvcs) {
 		text, ok := o.pvcs[ordinal].Annotations[annotationRecovery]
@@ -97,8 +97,8 @@ func (o *observation) recoveryStatus() *v1alpha1.RecoveryStatus {
 	return o.cluster.Status.Recovery.DeepCopy()
 }
 
-// survivorPatch returns the patch that starts a recovery by recording on the survivor's PVC why that member
-// was chosen.
+// startQuorumRecoveryPatch returns the patch that starts a recovery by recording on the survivor's PVC why
+// that member was chosen.
 func (o *observation) survivorPatch(s plan.Step) (map[string]any, error) {
 	survivor := o.state.Survivors[s.Ordinal]
 	r := v1alpha1.RecoveryStatus{
@@ -121,10 +121,10 @@ func (o *observation) survivorPatch(s plan.Step) (map[string]any, error) {
 	return kube.AnnotationPatch(annotationRecovery, string(text)), nil
 }
 
-// dropApproval removes the annotation that approves a quorum recovery, which is valid only once. A GitOps
-// tool may restore the annotation, so its value is first recorded as used on the PVC of a responding member,
-// and later copied to the other PVCs. Apart from finalizers and the status, this annotation is the only part
-// of a MetaStoreCluster that the operator modifies.
+// removeRecoveryApproval removes the annotation that approves a quorum recovery, which is valid only once. A
+// GitOps tool may restore the annotation, so its value is first recorded as used on the PVC of a responding
+// member, and later copied to the other PVCs. Apart from finalizers and the status, this annotation is the
+// only part of a MetaStoreCluster that the operator modifies.
 func (r *Reconciler) dropApproval(ctx context.Context, o *observation) error {
 	i := slices.IndexFunc(o.state.Members, func(m plan.Member) bool {
 		return m.Responsive && o.pvcs[m.Ordinal] != nil && !o.state.Volumes[m.Ordinal].Terminating

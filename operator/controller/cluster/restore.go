@@ -19,11 +19,12 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// SeedOrdinal is the ordinal of the member whose volume a restore writes. The cluster controller and the
-// restore controller alternately record their progress on its PVC.
+// FirstMemberOrdinal is the ordinal of the member whose volume a restore writes. The cluster controller and
+// the restore controller alternately record their progress on its PVC.
 const SeedOrdinal = 0
 
-// RestoreMark reads the restore annotation from the seed member's PVC. It returns nil if there is none.
+// ReadRestoreMarker reads the restore annotation from the first member's PVC. It returns nil if there is
+// none.
 func RestoreMark(pvc *corev1.PersistentVolumeClaim) *restore.Marker {
 	text, ok := "", false
 	if pvc != nil {
@@ -36,7 +37,7 @@ func RestoreMark(pvc *corev1.PersistentVolumeClaim) *restore.Marker {
 	return m
 }
 
-// RestoreMarkPatch returns a patch that writes the restore annotation to the seed member's PVC. The patch
+// RestoreMarkerPatch returns a patch that writes the restore annotation to the first member's PVC. The patch
 // fails if the PVC has changed since it was observed, because two controllers write the annotation.
 func RestoreMarkPatch(pvc *corev1.PersistentVolumeClaim, m restore.Marker) (map[string]any, error) {
 	text, err := json.Marshal(m)
@@ -103,15 +104,15 @@ func (r *Reconciler) fillBootstrapState(ctx context.Context, o *observation, tok
 	return nil
 }
 
-// RestoredToken returns the cluster token for the data that r restores into c. It differs from the token of
-// any earlier data and of any other restore.
+// RestoredClusterToken returns the cluster token for the data that r restores into c. It differs from the
+// token of any earlier data and of any other restore.
 func RestoredToken(c *v1alpha1.MetaStoreCluster, r *v1alpha1.MetaStoreRestore) string {
 	return string(c.UID) + "-" + string(r.UID)
 }
 
-// restoredBy reports whether the data with the given cluster token comes from restore r, or from any restore
-// if r is nil. The latter shows in the token's length: RestoredToken contains two UIDs, and the token of a
-// cluster that started empty contains one.
+// tokenComesFromRestore reports whether the data with the given cluster token comes from restore r, or from
+// any restore if r is nil. The latter shows in the token's length: RestoredClusterToken contains two UIDs,
+// and the token of a cluster that started empty contains one.
 func restoredBy(r *v1alpha1.MetaStoreRestore, token string) bool {
 	if r == nil {
 		return len(token) > len("00000000-0000-0000-0000-000000000000")
@@ -119,7 +120,7 @@ func restoredBy(r *v1alpha1.MetaStoreRestore, token string) bool {
 	return strings.HasSuffix(token, "-"+string(r.UID))
 }
 
-// holdsRestoredData reports whether the seed member's volume holds the restored data.
+// holdsRestoredData reports whether the first member's volume holds the restored data.
 func holdsRestoredData(m *restore.Marker) bool {
 	return m != nil && (m.Phase == plan.RestoreStarting || m.Phase == plan.RestoreServing)
 }
@@ -153,7 +154,7 @@ func (o *observation) clusterToken() string {
 	return string(o.cluster.UID)
 }
 
-// seedVolumeToken returns the cluster token that the first member's PVC was or will be created with.
+// firstPVCClusterToken returns the cluster token that the first member's PVC was or will be created with.
 func (o *observation) seedVolumeToken() string {
 	if c := o.pvcs[SeedOrdinal]; c != nil && c.DeletionTimestamp == nil {
 		return c.Annotations[resources.AnnotationToken]
@@ -168,7 +169,7 @@ func (o *observation) seedVolumeToken() string {
 	return ""
 }
 
-// ConfigMapToken reads the cluster token from the members' ConfigMap.
+// ClusterTokenInConfigMap reads the cluster token from the members' ConfigMap.
 func ConfigMapToken(configMap *corev1.ConfigMap) string {
 	for _, text := range configMap.Data {
 		var file struct {

@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// firstProblem keeps the message of the first problem that is reported to it. problem is empty if there is
-// none.
+// firstProblemRecorder keeps the message of the first problem that is reported to it. problem is empty if
+// there is none.
 type firstProblem struct{ problem string }
 
 func (c *firstProblem) reportProblem(format string, args ...any) {
@@ -29,8 +29,8 @@ func (r *Reconciler) getSecret(ctx context.Context, o *observation, name string)
 	return kube.Fetch(ctx, r.Live, o.cluster, name, &corev1.Secret{})
 }
 
-// userSecret returns the Secret that a field of the spec references. If the Secret cannot be used, it reports
-// a problem and returns nil.
+// getUserProvidedSecret returns the Secret that a field of the spec references. If the Secret cannot be used,
+// it reports a problem and returns nil.
 func (r *Reconciler) userSecret(ctx context.Context, o *observation, ref *v1alpha1.SecretRef, field string, problems *firstProblem) (*corev1.Secret, error) {
 	s, err := r.getSecret(ctx, o, ref.Name)
 	switch {
@@ -46,7 +46,7 @@ func (r *Reconciler) userSecret(ctx context.Context, o *observation, ref *v1alph
 	return s, nil
 }
 
-// managedSecret returns a Secret that the operator manages, or nil if it does not exist yet. actualName is
+// getManagedSecret returns a Secret that the operator manages, or nil if it does not exist yet. actualName is
 // the name that the Secret has or will have. If an unmanaged Secret has that name, actualName is empty and a
 // problem is reported. The operator must not adopt that Secret, because it would then be deleted with the
 // cluster.
@@ -65,8 +65,8 @@ func (r *Reconciler) managedSecret(ctx context.Context, o *observation, name str
 	return nil, "", nil
 }
 
-// restoreLabels queues a managed Secret for applying if someone has changed its labels. The Secret's data is
-// checked where it is used; if the data must change too, that update supersedes this one.
+// queueSecretLabelRepair queues a managed Secret for applying if someone has changed its labels. The Secret's
+// data is checked where it is used; if the data must change too, that update supersedes this one.
 func (r *Reconciler) restoreLabels(o *observation, s *corev1.Secret) {
 	data, annotations := kube.OwnedSecret(s)
 	desired := r.builder(o).Secret(s.Name, s.Type, data, s.ResourceVersion)
@@ -77,8 +77,8 @@ func (r *Reconciler) restoreLabels(o *observation, s *corev1.Secret) {
 	}
 }
 
-// queueSecret queues a Secret for applying. An existing Secret keeps its owner references, because some
-// Kubernetes clusters require delete permission to change them.
+// queueSecretForApply queues a Secret for applying. An existing Secret keeps its owner references, because
+// some Kubernetes clusters require delete permission to change them.
 func (o *observation) queueSecret(s *corev1.Secret) {
 	if owners, exists := o.secretOwners[s.Name]; exists {
 		s.OwnerReferences = owners
@@ -94,7 +94,7 @@ func secretValue(s *corev1.Secret, key string) string {
 	return string(s.Data[key])
 }
 
-// secretVersion returns the resource version of a Secret, or "" if it is nil.
+// secretResourceVersion returns the resource version of a Secret, or "" if it is nil.
 func secretVersion(s *corev1.Secret) string {
 	if s == nil {
 		return ""

@@ -16,8 +16,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// selfSigned returns the certificate for a port, signed by the operator's own CA, or nil if the CA does not
-// exist yet. Each port has its own CA, so that a client certificate cannot be used to act as a peer.
+// selfSignedMemberCert returns the certificate for a port, signed by the operator's own CA, or nil if the CA
+// does not exist yet. Each port has its own CA, so that a client certificate cannot be used to act as a peer.
 func (r *Reconciler) selfSigned(ctx context.Context, o *observation, e resources.CertRole) (*pki.Pair, error) {
 	ca, err := r.ensureCA(ctx, o, e)
 	if ca.Empty() || err != nil {
@@ -70,9 +70,9 @@ func (r *Reconciler) ensureCA(ctx context.Context, o *observation, e resources.C
 	return pki.Pair{}, nil
 }
 
-// retainCA makes the cluster and each of its PVCs owners of the CA Secret. The garbage collector deletes an
-// object only after all its owners, so the CAs live as long as the data: a cluster that is recreated on
-// retained PVCs is still trusted by its clients.
+// updateCASecretOwners makes the cluster and each of its PVCs owners of the CA Secret. The garbage collector
+// deletes an object only after all its owners, so the CAs live as long as the data: a cluster that is
+// recreated on retained PVCs is still trusted by its clients.
 //
 // This is not a planner step, because an operator with an older RBAC role may be forbidden to change the
 // owners of a Secret, and that must not block anything.
@@ -104,7 +104,7 @@ func (r *Reconciler) retainCA(ctx context.Context, o *observation) {
 	}
 }
 
-// selfSignedClientPair returns the client certificate, signed by the operator's own CA, together with the CA
+// selfSignedClientCert returns the client certificate, signed by the operator's own CA, together with the CA
 // bundle that verifies the members. existing is the previous certificate. It is reissued only after the
 // members' certificates, when all members trust the new CA.
 func (r *Reconciler) selfSignedClientPair(o *observation, existing pki.Pair) (pki.Pair, error) {

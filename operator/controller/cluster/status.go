@@ -40,7 +40,7 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observation, d plan.De
 	return client.IgnoreNotFound(err)
 }
 
-// emitWarnings emits a warning event when a cluster becomes stalled, when its quota is lowered below the
+// emitWarningEvents emits a warning event when a cluster becomes stalled, when its quota is lowered below the
 // spec's, and when its NetworkPolicy needs manual intervention.
 func (r *Reconciler) emitWarnings(o *observation, updated *v1alpha1.MetaStoreCluster) {
 	previous := meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionStalled)
@@ -108,7 +108,7 @@ func (r *Reconciler) newStatus(o *observation, d plan.Decision, actErr error) v1
 	return s
 }
 
-// oldestVersion returns the lowest version that a member runs, or last if no member responds.
+// oldestMemberVersion returns the lowest version that a member runs, or last if no member responds.
 func (o *observation) oldestVersion(last string) string {
 	if versions := o.versions(); len(versions) > 0 {
 		return versions[0]
@@ -116,7 +116,7 @@ func (o *observation) oldestVersion(last string) string {
 	return last
 }
 
-// newestVersion returns the highest version that a member runs, or "" if no member responds.
+// newestMemberVersion returns the highest version that a member runs, or "" if no member responds.
 func (o *observation) newestVersion() string {
 	if versions := o.versions(); len(versions) > 0 {
 		return versions[len(versions)-1]
@@ -124,7 +124,7 @@ func (o *observation) newestVersion() string {
 	return ""
 }
 
-// versions returns the versions of the responding members in ascending order.
+// sortedMemberVersions returns the versions of the responding members in ascending order.
 func (o *observation) versions() []string {
 	var out []string
 	for _, s := range o.view.Status {

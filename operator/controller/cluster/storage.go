@@ -16,9 +16,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// withExpandedSize returns a copy of the cluster whose spec has the size that the volumes were automatically
-// expanded to. The operator never writes the spec, so that size is read from the PVCs and the volume claim
-// template. A PVC larger than autoGrow.maxSize was resized by someone else and is ignored.
+// specWithExpandedVolumeSize returns a copy of the cluster whose spec has the size that the volumes were
+// automatically expanded to. The operator never writes the spec, so that size is read from the PVCs and the
+// volume claim template. A PVC larger than autoGrow.maxSize was resized by someone else and is ignored.
 func (o *observation) withExpandedSize() *v1alpha1.MetaStoreCluster {
 	out := o.cluster.DeepCopy()
 	storage := &out.Spec.Storage
@@ -89,7 +89,7 @@ func (o *observation) fillStorageState() {
 			continue
 		}
 		if o.configMapUpdatedAt().Before(p.CreatedAt) {
-			continue // it read the new configuration, but lowered its quota to fit its file system
+			continue // the member read the new configuration, but lowered its quota to fit its file system
 		}
 		p.NeedsRestart = plan.RestartForQuota
 		w.Pods[m.Ordinal] = p

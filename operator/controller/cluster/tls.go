@@ -18,8 +18,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// annotationChanged is the prefix of an annotation on the Secret that members mount, followed by the name of
-// a port. Its value is when that port's certificates were last written.
+// annotationCertChangedPrefix is the prefix of an annotation on the Secret that members mount, followed by
+// the name of a port. Its value is when that port's certificates were last written.
 const annotationChanged = "metastore.io/changed-"
 
 // tlsState is the observed state of TLS and its Secrets.
@@ -27,23 +27,24 @@ const annotationChanged = "metastore.io/changed-"
 // Members always mount a single Secret that the operator writes, regardless of the certificate source. This
 // lets the operator validate user-provided certificates first, and rotate CAs in stages (see pki.Publish).
 type tlsState struct {
-	// published is the Secret that members mount, or nil if it does not exist. mountedName is its name, and
-	// clientSecretName is the name of the Secret for clients. Each name is empty if it is unknown.
+	// mountedSecret is the Secret that members mount, or nil if it does not exist. mountedSecretName is its
+	// name, and clientSecretName is the name of the Secret for clients. Each name is empty if it is unknown.
 	published                     *corev1.Secret
 	mountedName, clientSecretName string
 	// caSecret is the Secret with the operator's own CAs, or nil if it does not exist.
 	caSecret *corev1.Secret
-	// certs holds the certificates that are published to the members, by port.
+	// publishedCertsByRole holds the certificates that are published to the members, by port.
 	certs map[resources.CertRole]pki.Published
-	// extraCAs holds the CAs that the operator trusts in addition to those in certs.
+	// extraTrustedCAs holds the CAs that the operator trusts in addition to those in publishedCertsByRole.
 	extraCAs []byte
-	// operator is the client certificate that the operator presents to members. It is empty if there is none.
+	// operatorClientCert is the client certificate that the operator presents to members. It is empty if
+	// there is none.
 	operator pki.Pair
-	// certMessages holds the status messages of the cert-manager Certificates, by name.
+	// statusMessageByCertName holds the status messages of the cert-manager Certificates, by name.
 	certMessages map[string]string
-	// issuingUntil is passed to the planner as plan.TLS.IssuingUntil.
+	// certIssuanceDeadline is passed to the planner as plan.TLSState.CertIssuanceDeadline.
 	issuingUntil time.Time
-	// needsUpdate is true if the mounted Secret must be rewritten.
+	// mountedSecretNeedsUpdate is true if the mounted Secret must be rewritten.
 	needsUpdate bool
 	firstProblem
 }
@@ -57,7 +58,7 @@ func (o *observation) needsTLS() bool {
 	return o.statefulSet != nil && resources.TLSModesFromAnnotations(o.statefulSet.Spec.Template.Annotations) != resources.TLSModesFromAnnotations(nil)
 }
 
-// desiredModes returns the TLS modes from the spec. A mode that the spec does not set is empty.
+// desiredTLSModes returns the TLS modes from the spec. A mode that the spec does not set is empty.
 func desiredModes(c *v1alpha1.MetaStoreCluster) v1alpha1.TLSModes {
 	var m v1alpha1.TLSModes
 	if t := c.Spec.TLS; t != nil && t.Client != nil {
@@ -86,7 +87,7 @@ func certSource(c *v1alpha1.MetaStoreCluster, e resources.CertRole) *v1alpha1.TL
 
 var (
 	clientAndPeer = []resources.CertRole{resources.RoleClient, resources.RolePeer}
-	// mountedCertKinds lists the certificates in the Secret that members mount.
+	// mountedCertRoles lists the certificates in the Secret that members mount.
 	mountedCertKinds = []resources.CertRole{resources.RoleClient, resources.RolePeer, resources.RoleAdmin}
 )
 
@@ -163,7 +164,7 @@ func (r *Reconciler) publishedSecret(o *observation, certs map[resources.CertRol
 	return s
 }
 
-// usesTLS reports whether a port has TLS in the spec, in the pod template, or in any pod.
+// portUsesTLS reports whether a port has TLS in the spec, in the pod template, or in any pod.
 func (o *observation) usesTLS(e resources.CertRole) bool {
 	enabled := func(m v1alpha1.TLSModes) bool {
 		mode := m.Client
@@ -175,8 +176,8 @@ func (o *observation) usesTLS(e resources.CertRole) bool {
 	return enabled(desiredModes(o.cluster)) || slices.ContainsFunc(o.modesInUse(), enabled)
 }
 
-// observeSource gets the certificate for a port from its source. It returns nil if the source has no usable
-// certificate yet.
+// observeCertificateSource gets the certificate for a port from its source. It returns nil if the source has
+// no usable certificate yet.
 func (r *Reconciler) observeSource(ctx context.Context, o *observation, e resources.CertRole) (*pki.Pair, error) {
 	source := certSource(o.cluster, e)
 	switch {
@@ -203,8 +204,8 @@ func (r *Reconciler) observeSource(ctx context.Context, o *observation, e resour
 	return nil, nil
 }
 
-// usablePair returns the certificate in a Secret. If members cannot use it on the given port, it reports a
-// problem and returns nil.
+// validatedKeyPair returns the certificate in a Secret. If members cannot use it on the given port, it
+// reports a problem and returns nil.
 func (o *observation) usablePair(s *corev1.Secret, e resources.CertRole, field string) *pki.Pair {
 	p := pairFromSecret(s)
 	var hosts []string
@@ -221,10 +222,10 @@ func (o *observation) usablePair(s *corev1.Secret, e resources.CertRole, field s
 	return &p
 }
 
-// subjectAndUsages returns the common name and key usages with which the operator requests the members'
-// certificate for a port. If client certificates are required, `metastore ctl` in a member's container
-// presents the member's certificate. That certificate then has the clients' common name, so that ctl
-// authenticates as the same user as they do.
+// certSubjectAndKeyUsages returns the common name and key usages with which the operator requests the
+// members' certificate for a port. If client certificates are required, `metastore ctl` in a member's
+// container presents the member's certificate. That certificate then has the clients' common name, so that
+// ctl authenticates as the same user as they do.
 func (o *observation) subjectAndUsages(e resources.CertRole) (commonName string, usage []x509.ExtKeyUsage) {
 	if e == resources.RoleAdmin {
 		return resources.ClientCommonName(o.cluster.Name), []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
@@ -235,7 +236,7 @@ func (o *observation) subjectAndUsages(e resources.CertRole) (commonName string,
 	return resources.MemberCommonName(o.cluster.Name, e), requiredUsages(e)
 }
 
-// requiredUsages returns the key usages that the members' certificate for a port must have.
+// requiredKeyUsages returns the key usages that the members' certificate for a port must have.
 func requiredUsages(e resources.CertRole) []x509.ExtKeyUsage {
 	if e == resources.RolePeer {
 		return []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
@@ -243,7 +244,7 @@ func requiredUsages(e resources.CertRole) []x509.ExtKeyUsage {
 	return []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
 }
 
-// pairFromSecret returns the certificate in a Secret of type kubernetes.io/tls.
+// keyPairFromSecret returns the certificate in a Secret of type kubernetes.io/tls.
 func pairFromSecret(s *corev1.Secret) pki.Pair {
 	if s == nil {
 		return pki.Pair{}
@@ -251,12 +252,12 @@ func pairFromSecret(s *corev1.Secret) pki.Pair {
 	return pki.Pair{CA: s.Data["ca.crt"], Cert: s.Data[corev1.TLSCertKey], Key: s.Data[corev1.TLSPrivateKeyKey]}
 }
 
-// secretData is the inverse of pairFromSecret.
+// keyPairToSecretData is the inverse of keyPairFromSecret.
 func secretData(p pki.Pair) map[string][]byte {
 	return map[string][]byte{"ca.crt": p.CA, corev1.TLSCertKey: p.Cert, corev1.TLSPrivateKeyKey: p.Key}
 }
 
-// clientConfig returns the TLS configuration for connecting to members, or nil without TLS.
+// clientTLSConfig returns the TLS configuration for connecting to members, or nil without TLS.
 func (t *tlsState) clientConfig(now time.Time) (*tls.Config, error) {
 	bundle := pki.Bundle(t.extraCAs, t.certs[resources.RoleClient].CA)
 	if len(bundle) == 0 {
@@ -281,7 +282,7 @@ func (t *tlsState) clientConfig(now time.Time) (*tls.Config, error) {
 	return c, nil
 }
 
-// planTLS converts the observed TLS state to the planner's input.
+// toPlannerTLS converts the observed TLS state to the planner's input.
 func (o *observation) planTLS() plan.TLS {
 	return plan.TLS{
 		Desired: desiredModes(o.cluster), Problem: o.tls.problem, IssuingUntil: o.tls.issuingUntil,

@@ -39,12 +39,12 @@ func (o *observation) tlsStatus() *v1alpha1.TLSStatus {
 	return s
 }
 
-// anyTLS reports whether any pod or the pod template uses TLS.
+// anyPodUsesTLS reports whether any pod or the pod template uses TLS.
 func (o *observation) anyTLS() bool {
 	return slices.ContainsFunc(o.modesInUse(), func(m v1alpha1.TLSModes) bool { return m != resources.TLSModesFromAnnotations(nil) })
 }
 
-// pems returns the PEM-encoded certificates in use, by name.
+// certPEMsByName returns the PEM-encoded certificates in use, by name.
 func (t *tlsState) pems() map[string][]byte {
 	pems := map[string][]byte{"operator": t.operator.Cert}
 	for _, e := range clientAndPeer {
@@ -57,7 +57,7 @@ func (t *tlsState) pems() map[string][]byte {
 	return pems
 }
 
-// certificates returns the status of the certificates in use, sorted by name.
+// certificateStatuses returns the status of the certificates in use, sorted by name.
 func (t *tlsState) certificates() []v1alpha1.CertificateStatus {
 	var out []v1alpha1.CertificateStatus
 	for name, text := range t.pems() {
@@ -67,8 +67,8 @@ func (t *tlsState) certificates() []v1alpha1.CertificateStatus {
 	return out
 }
 
-// firstExpiring returns the certificate that expires first, among those that have expired or are overdue for
-// renewal. The name is empty if there is none.
+// firstExpiringCertificate returns the certificate that expires first, among those that have expired or are
+// overdue for renewal. The name is empty if there is none.
 func (t *tlsState) firstExpiring(now time.Time) v1alpha1.CertificateStatus {
 	var out v1alpha1.CertificateStatus
 	pems := t.pems()
@@ -80,8 +80,8 @@ func (t *tlsState) firstExpiring(now time.Time) v1alpha1.CertificateStatus {
 	return out
 }
 
-// reportCertificates sets the certificate expiry metrics. It emits a warning event once for each certificate
-// that TLSReady reports as expiring or expired.
+// reportCertificateExpiry sets the certificate expiry metrics. It emits a warning event once for each
+// certificate that TLSReady reports as expiring or expired.
 func (r *Reconciler) reportCertificates(o *observation, updated *v1alpha1.MetaStoreCluster) {
 	unused := map[string]bool{"operator": true}
 	for _, e := range clientAndPeer {
@@ -103,8 +103,8 @@ func (r *Reconciler) reportCertificates(o *observation, updated *v1alpha1.MetaSt
 	}
 }
 
-// tlsReady returns the TLSReady condition. ok is false without TLS. Certificate problems take precedence over
-// a pending change of TLS modes.
+// tlsReadyCondition returns the TLSReady condition. ok is false without TLS. Certificate problems take
+// precedence over a pending change of TLS modes.
 func (o *observation) tlsReady() (c metav1.Condition, ok bool) {
 	if o.tlsStatus() == nil {
 		return metav1.Condition{}, false
@@ -141,7 +141,8 @@ func (o *observation) tlsProblemSuffix() string {
 	return ": " + o.tls.problem
 }
 
-// withoutCause strips the trailing cause from a message, because the cause may change on every reconcile.
+// stripCauseFromMessage strips the trailing cause from a message, because the cause may change on every
+// reconcile.
 func withoutCause(message string) string {
 	message, _, _ = strings.Cut(message, ": ")
 	return message

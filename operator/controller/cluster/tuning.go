@@ -11,9 +11,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// confirmedTuning counts the members that report exactly the settings derived from the spec, and describes
-// the first mismatch. It considers only pods with the latest revision, and skips members that do not report
-// their settings.
+// countMembersMatchingTuning counts the members that report exactly the settings derived from the spec, and
+// describes the first mismatch. It considers only pods with the latest revision, and skips members that do
+// not report their settings.
 func (o *observation) confirmedTuning() (matching int32, difference string) {
 	for _, ordinal := range ordinals(o.pods) {
 		s, ok := o.status(ordinal)
@@ -30,8 +30,8 @@ func (o *observation) confirmedTuning() (matching int32, difference string) {
 	return matching, difference
 }
 
-// settingsDifference describes the first setting with an unexpected value, or returns "" if all match. If the
-// spec sets no Go memory limit, the server may choose its own.
+// describeTuningMismatch describes the first setting with an unexpected value, or returns "" if all match. If
+// the spec sets no Go memory limit, the server may choose its own.
 func settingsDifference(desired v1alpha1.EffectiveTuning, reported string) string {
 	var actual v1alpha1.EffectiveTuning
 	if err := json.Unmarshal([]byte(reported), &actual); err != nil {
@@ -50,7 +50,7 @@ func settingsDifference(desired v1alpha1.EffectiveTuning, reported string) strin
 	return ""
 }
 
-// flatten returns the value of each setting as a string, by name.
+// tuningValuesByName returns the value of each setting as a string, by name.
 func flatten(t v1alpha1.EffectiveTuning) map[string]string {
 	out := map[string]string{"goMemLimitBytes": fmt.Sprint(t.GoMemLimitBytes)}
 	if t.RocksDB == nil {

@@ -82,7 +82,7 @@ func upgradeFinished(level uint32) upgradeState {
 	return upgradeState{level, kube.True(reasonUpgradeFinished, fmt.Sprintf("the cluster uses feature level %d, the newest that its members support", level))}
 }
 
-// reportUpgrade adds the feature level and the condition UpgradeFinished to a status.
+// setUpgradeStatus adds the feature level and the condition UpgradeFinished to a status.
 func (o *observation) reportUpgrade(s *v1alpha1.MetaStoreClusterStatus) {
 	s.FeatureLevel = o.cluster.Status.FeatureLevel
 	if o.upgrade.level != 0 {

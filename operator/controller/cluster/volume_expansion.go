@@ -22,9 +22,9 @@ import (
 // operator holds the terminated pod with a finalizer until the volume has been expanded.
 
 const (
-	// expansionSilenceTimeout is how long a requested expansion may go without any report from the driver.
+	// expansionProgressTimeout is how long a requested expansion may go without any report from the driver.
 	expansionSilenceTimeout = 10 * time.Minute
-	// finalizerExpansion holds a terminated pod during offline expansion.
+	// finalizerOfflineExpansion holds a terminated pod during offline expansion.
 	finalizerExpansion = "metastore.io/volume-grows"
 	// annotationExpansionFailed records on a PVC the requested size for which offline expansion timed out.
 	annotationExpansionFailed = "metastore.io/gave-up-growth"
@@ -86,8 +86,8 @@ func offlineExpansionFailed(c *corev1.PersistentVolumeClaim) bool {
 	return isTooSmall(c) && c.Annotations[annotationExpansionFailed] == c.Spec.Resources.Requests.Storage().String()
 }
 
-// expansionProblem explains why a volume is not being expanded, or returns "" if nothing is wrong. Versions
-// of external-resizer before v1.13 do not record the driver's error on the PVC.
+// volumeExpansionProblem explains why a volume is not being expanded, or returns "" if nothing is wrong.
+// Versions of external-resizer before v1.13 do not record the driver's error on the PVC.
 func (o *observation) expansionProblem(c *corev1.PersistentVolumeClaim, p plan.Pod) string {
 	const advice = "; if its driver does not support online expansion, set spec.hibernated until this message disappears, or " +
 		"migrate to another storage class (spec.storage.storageClassName)"
@@ -125,7 +125,8 @@ func (r *Reconciler) setPodFinalizer(ctx context.Context, pod *corev1.Pod, on bo
 	return err
 }
 
-// releasePods removes the finalizer from the pods of a cluster that was deleted during offline expansion.
+// removePodFinalizers removes the finalizer from the pods of a cluster that was deleted during offline
+// expansion.
 func (r *Reconciler) releasePods(ctx context.Context, cluster client.ObjectKey) error {
 	list := &corev1.PodList{}
 	if err := r.Client.List(ctx, list, memberListOptions(cluster)...); err != nil {
@@ -151,7 +152,7 @@ func pvcCondition(c *corev1.PersistentVolumeClaim, t corev1.PersistentVolumeClai
 	return &c.Status.Conditions[i]
 }
 
-// rejectedAsInUse reports whether the driver refused to expand a volume because it is in use.
+// resizeRejectedAsInUse reports whether the driver refused to expand a volume because it is in use.
 func rejectedAsInUse(failed *corev1.PersistentVolumeClaimCondition) bool {
 	return strings.Contains(failed.Message, codes.FailedPrecondition.String())
 }

@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// clusterOf maps a pod or PVC to its cluster by the instance label.
+// mapObjectToCluster maps a pod or PVC to its cluster by the instance label.
 func clusterOf(_ context.Context, o client.Object) []reconcile.Request {
 	name := o.GetLabels()[kube.LabelInstance]
 	if name == "" || o.GetLabels()[kube.LabelComponent] != resources.ComponentMember {
@@ -23,7 +23,7 @@ func clusterOf(_ context.Context, o client.Object) []reconcile.Request {
 	return []reconcile.Request{{NamespacedName: types.NamespacedName{Namespace: o.GetNamespace(), Name: name}}}
 }
 
-// clustersForSecret maps a Secret to the clusters that read it, so that a change to the Secret takes effect
+// mapSecretToClusters maps a Secret to the clusters that read it, so that a change to the Secret takes effect
 // immediately.
 func (r *Reconciler) clustersForSecret(ctx context.Context, o client.Object) []reconcile.Request {
 	list := &v1alpha1.MetaStoreClusterList{}
@@ -41,7 +41,7 @@ func (r *Reconciler) clustersForSecret(ctx context.Context, o client.Object) []r
 	return out
 }
 
-// referencedSecrets returns the names of the Secrets that the operator reads for a cluster.
+// referencedSecretNames returns the names of the Secrets that the operator reads for a cluster.
 func referencedSecrets(c *v1alpha1.MetaStoreCluster) []string {
 	var out []string
 	if t := c.Spec.TLS; t != nil {

@@ -97,7 +97,7 @@ func planRepair(s *v1alpha1.RepairSpec) plan.Repair {
 	return r
 }
 
-// planSpec converts the spec to the planner's input.
+// toPlannerSpec converts the spec to the planner's input.
 func planSpec(s *v1alpha1.MetaStoreClusterSpec) plan.Spec {
 	f := plan.Spec{
 		Replicas: int(s.Replicas), VolumeBytes: s.Storage.Size.Value(),
@@ -111,8 +111,8 @@ func planSpec(s *v1alpha1.MetaStoreClusterSpec) plan.Spec {
 	return f
 }
 
-// bootstrapped reports whether the cluster has ever served. The evidence is a responding quorum, a member ID
-// on a PVC, a ConfigMap with the cluster state "existing", or the status.
+// isBootstrapped reports whether the cluster has ever served. The evidence is a responding quorum, a member
+// ID on a PVC, a ConfigMap with the cluster state "existing", or the status.
 func (o *observation) bootstrapped() bool {
 	if o.state.MembershipKnown || o.cluster.Status.ClusterID != "" || holdsRestoredData(RestoreMark(o.pvcs[SeedOrdinal])) {
 		return true
@@ -126,7 +126,7 @@ func (o *observation) bootstrapped() bool {
 		}
 	}
 	if o.cluster.Spec.Bootstrap != nil {
-		return false // its ConfigMap says "existing" from the start, and the restore may still fail
+		return false // a restored cluster's ConfigMap says "existing" from the start, and the restore may still fail
 	}
 	for _, e := range o.existingMemberConfigs() {
 		if !e.NewCluster {
@@ -136,7 +136,7 @@ func (o *observation) bootstrapped() bool {
 	return false
 }
 
-// diff finds the objects that must be applied.
+// findObjectsToApply finds the objects that must be applied.
 func (r *Reconciler) diff(ctx context.Context, o *observation) error {
 	if o.statefulSet != nil {
 		o.state.StatefulSet = &plan.StatefulSet{
@@ -221,7 +221,7 @@ func (o *observation) queueObject(name string, desired client.Object) {
 	o.toApply[name] = desired
 }
 
-// voters returns the number of voters, or the desired number if the membership is unknown.
+// voterCount returns the number of voters, or the desired number if the membership is unknown.
 func (o *observation) voters() int {
 	if !o.state.MembershipKnown {
 		return o.state.Spec.Replicas
@@ -254,8 +254,8 @@ func (r *Reconciler) desiredConfigMap(o *observation) *corev1.ConfigMap {
 	return kube.WithAppliedHash(r.builder(o).WithToken(o.clusterToken()).ConfigMap(members, o.modesInUse()...))
 }
 
-// modesInUse returns the TLS modes of all pods and of the pod template. The ConfigMap has a configuration for
-// each of them, because a restarted container needs the one that matches its pod's modes.
+// tlsModesInUse returns the TLS modes of all pods and of the pod template. The ConfigMap has a configuration
+// for each of them, because a restarted container needs the one that matches its pod's modes.
 func (o *observation) modesInUse() []v1alpha1.TLSModes {
 	var out []v1alpha1.TLSModes
 	for _, ordinal := range ordinals(o.pods) {

@@ -21,54 +21,55 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// Query describes the backup or schedule whose inputs are resolved.
+// BackupPodQuery describes the backup or schedule whose inputs are resolved.
 type Query struct {
-	// Cached reads from the cache, and Live directly from the API server.
+	// CachedReader reads from the cache, and APIReader directly from the API server.
 	Cached, Live client.Reader
-	// Owner is the object that contains Spec. Path is the field path of Spec, for use in messages.
+	// Owner is the object that contains Spec. SpecFieldPath is the field path of Spec, for use in messages.
 	Owner client.Object
 	Spec  *v1alpha1.MetaStoreBackupSpec
 	Path  string
 	// Cluster is nil if the cluster does not exist, and for a keyspace.
 	Cluster *v1alpha1.MetaStoreCluster
-	// LongRunning is true for an archiver. It gets endpoints that rarely change, and needs no age identity.
+	// ForArchiver is true for an archiver. It gets endpoints that rarely change, and needs no age identity.
 	LongRunning bool
 }
 
-// Result holds the inputs that a Query has resolved.
+// BackupPodInputs holds the inputs that a BackupPodQuery has resolved.
 type Result struct {
-	// Blocker, if not nil, is the first reason why the pod cannot work now.
+	// StartBlocker, if not nil, is the first reason why the pod cannot work now.
 	Blocker *backup.Blocker
-	// Members describes how the pod connects to the members. It is complete only if Blocker is nil.
+	// MemberConnection describes how the pod connects to the members. It is complete only if StartBlocker is
+	// nil.
 	Members resources.MemberConnection
 	// Keyspace is nil if the keyspace does not exist, and for a cluster.
 	Keyspace *v1alpha1.MetaStoreKeyspace
-	// PVC is the destination PVC, or nil. If it does not exist, PVCMissing is true if the operator should
-	// create it, and PVCGone otherwise.
+	// DestinationPVC is the destination PVC, or nil. If it does not exist, PVCNeedsCreation is true if the
+	// operator should create it, and PVCDeleted otherwise.
 	PVC                 *corev1.PersistentVolumeClaim
 	PVCMissing, PVCGone bool
 	// SecretsHash changes with the passwords, keys and CAs that a pod reads only at startup.
 	SecretsHash string
-	// RecipientsHash identifies the age recipients, which are public keys. It is set whenever their Secret
+	// AgeRecipientsHash identifies the age recipients, which are public keys. It is set whenever their Secret
 	// exists, even if there is a blocker.
 	RecipientsHash string
 }
 
-// Find resolves all inputs.
+// ResolveInputs resolves all inputs.
 func (s Query) Find(ctx context.Context) (Result, error) {
 	f := &finder{Query: s}
 	err := f.findAll(ctx)
 	return f.Result, err
 }
 
-// FindPVC resolves only the destination PVC.
+// ResolveDestinationPVC resolves only the destination PVC.
 func (s Query) FindPVC(ctx context.Context) (Result, error) {
 	f := &finder{Query: s}
 	err := f.findPVC(ctx)
 	return f.Result, err
 }
 
-// finder accumulates the Result of one Query.
+// inputResolver accumulates the BackupPodInputs of one BackupPodQuery.
 type finder struct {
 	Query
 	Result
@@ -99,7 +100,7 @@ func (f *finder) findAll(ctx context.Context) error {
 	return f.findMembers(ctx)
 }
 
-// block records why the pod cannot work, unless a reason is already recorded.
+// recordBlocker records why the pod cannot work, unless a reason is already recorded.
 func (f *finder) block(needsUser bool, reason, format string, args ...any) {
 	if f.Blocker == nil {
 		f.Blocker = &backup.Blocker{Reason: reason, Message: fmt.Sprintf(format, args...), NeedsUser: needsUser}
@@ -193,7 +194,7 @@ func (f *finder) getSecret(ctx context.Context, name string) (*corev1.Secret, er
 // anyone who can read pods sees the hash and could guess a password from it.
 func (f *finder) hashSecretVersion(s *corev1.Secret) { f.hashPublicData([]byte(s.ResourceVersion)) }
 
-// hashPublicData mixes non-confidential data into SecretsHash.
+// mixIntoSecretsHash mixes non-confidential data into SecretsHash.
 func (f *finder) hashPublicData(content []byte) {
 	f.SecretsHash = fmt.Sprintf("%.8x", sha256.Sum256(append([]byte(f.SecretsHash), content...)))
 }

@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// findKeyspace reads the endpoint and certificates of a keyspace from the keyspace's own Secret. The cluster
-// may be in another namespace, where the backup's owner has no permissions.
+// resolveKeyspaceConnection reads the endpoint and certificates of a keyspace from the keyspace's own Secret.
+// The cluster may be in another namespace, where the backup's owner has no permissions.
 func (f *finder) findKeyspace(ctx context.Context, name string) error {
 	k, err := kube.Fetch(ctx, f.Live, f.Owner, name, &v1alpha1.MetaStoreKeyspace{})
 	if err != nil {
@@ -50,11 +50,11 @@ func (f *finder) findKeyspace(ctx context.Context, name string) error {
 	return nil
 }
 
-// readableReasons are the Ready=False reasons with which a keyspace can still be read: it is over its quota,
-// or waiting for its final backup.
+// readableKeyspaceReasons are the Ready=False reasons with which a keyspace can still be read: it is over its
+// quota, or waiting for its final backup.
 var readableReasons = []string{"Full", "LastBackup", "LastBackupFailed"}
 
-// whyUnreadable returns why clients cannot read a keyspace, or "" if they can.
+// keyspaceUnreadableReason returns why clients cannot read a keyspace, or "" if they can.
 func whyUnreadable(k *v1alpha1.MetaStoreKeyspace) string {
 	ready := meta.FindStatusCondition(k.Status.Conditions, v1alpha1.ConditionReady)
 	switch {

@@ -13,7 +13,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// findMembers resolves the members' endpoints. The pod uses TLS either for all members or for none.
+// resolveMemberEndpoints resolves the members' endpoints. The pod uses TLS either for all members or for
+// none.
 func (f *finder) findMembers(ctx context.Context) error {
 	c := f.Cluster
 	list := &corev1.PodList{}
@@ -48,9 +49,10 @@ func (f *finder) findMembers(ctx context.Context) error {
 	return f.findCredentials(ctx, secure)
 }
 
-// stableMembers returns the lowest ordinals according to the spec, whether or not their pods are running. It
-// returns just enough to intersect every quorum, but at least three. An archiver with these endpoints does
-// not have to restart when members restart, or when the cluster scales between three and five members.
+// stableMemberOrdinals returns the lowest ordinals according to the spec, whether or not their pods are
+// running. It returns just enough to intersect every quorum, but at least three. An archiver with these
+// endpoints does not have to restart when members restart, or when the cluster scales between three and five
+// members.
 func stableMembers(c *v1alpha1.MetaStoreCluster) (ordinals []int) {
 	replicas := int(c.Spec.Replicas)
 	for ordinal := range replicas {
@@ -61,8 +63,8 @@ func stableMembers(c *v1alpha1.MetaStoreCluster) (ordinals []int) {
 	return ordinals
 }
 
-// isCorrupt reports whether the member in a pod has a CORRUPT alarm, which means that its data differs from
-// the other members'.
+// memberHasCorruptAlarm reports whether the member in a pod has a CORRUPT alarm, which means that its data
+// differs from the other members'.
 func isCorrupt(c *v1alpha1.MetaStoreCluster, pod string) bool {
 	return slices.ContainsFunc(c.Status.Alarms, func(a v1alpha1.AlarmStatus) bool { return a.Type == v1alpha1.AlarmCorrupt && a.Member == pod })
 }
@@ -71,7 +73,7 @@ func isLearner(c *v1alpha1.MetaStoreCluster, pod string) bool {
 	return slices.ContainsFunc(c.Status.Members, func(m v1alpha1.MemberStatus) bool { return m.Name == pod && m.Role == v1alpha1.RoleLearner })
 }
 
-// findCredentials resolves the certificates and the password for the pod. They are the same ones that the
+// resolveCredentials resolves the certificates and the password for the pod. They are the same ones that the
 // operator uses.
 func (f *finder) findCredentials(ctx context.Context, secure bool) error {
 	c, m := f.Cluster, &f.Members

@@ -19,10 +19,10 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// component is the value of the component label on keyspace Secrets.
+// componentLabelValue is the value of the component label on keyspace Secrets.
 const component = "keyspace"
 
-// act executes the decision's step and emits an event for it.
+// executeAndRecordStep executes the decision's step and emits an event for it.
 func (r *Reconciler) act(ctx context.Context, o *observation, d keyspace.Decision) error {
 	if d.Action == keyspace.Nothing {
 		return nil

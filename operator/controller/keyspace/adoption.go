@@ -13,8 +13,8 @@ import (
 // Tools such as Velero restore a Secret with its labels and finalizers, but without its owner. The
 // MetaStoreKeyspace adopts such a Secret, so that the certificates of its clients stay valid.
 
-// isFromPredecessor reports whether the operator wrote a Secret for a previous MetaStoreKeyspace with this
-// namespace and name. The instance label holds the name of the keyspace, which is a hash of both.
+// isSecretOfPreviousObject reports whether the operator wrote a Secret for a previous MetaStoreKeyspace with
+// this namespace and name. The instance label holds the name of the keyspace, which is a hash of both.
 func (o *observation) isFromPredecessor(s *corev1.Secret) bool {
 	if owner := metav1.GetControllerOf(s); owner != nil {
 		return owner.Kind == v1alpha1.KindMetaStoreKeyspace && owner.Name == o.object.Name && owner.UID != o.object.UID
@@ -23,14 +23,15 @@ func (o *observation) isFromPredecessor(s *corev1.Secret) bool {
 		s.Labels[kube.LabelInstance] == o.state.Name
 }
 
-// trusts reports whether the keyspace trusts the CA in a Secret, or has no CA yet. Adopting any other
-// Secret would lock out the current clients, and could bring back a key that was replaced after a theft.
+// keyspaceTrustsSecretCA reports whether the keyspace trusts the CA in a Secret, or has no CA yet. Adopting
+// any other Secret would lock out the current clients, and could bring back a key that was replaced after a
+// theft.
 func (o *observation) trusts(s *corev1.Secret) bool {
 	p := o.state.Current
 	return p == nil || len(p.Settings.ClientCA) == 0 || keyspace.ReadCredentials(s.Data).TrustedBy(p.Settings.ClientCA, o.now)
 }
 
-// observeOwnership reports whether the existing Secret may be written. If not, it records the reason.
+// checkSecretOwnership reports whether the existing Secret may be written. If not, it records the reason.
 func (o *observation) observeOwnership() bool {
 	s, w := o.secret, &o.state
 	switch {
@@ -49,7 +50,7 @@ func (o *observation) observeOwnership() bool {
 	return false
 }
 
-// controllerRef returns the owner reference from a Secret to its MetaStoreKeyspace.
+// controllerOwnerRef returns the owner reference from a Secret to its MetaStoreKeyspace.
 func controllerRef(k *v1alpha1.MetaStoreKeyspace) metav1.OwnerReference {
 	return *metav1.NewControllerRef(k, v1alpha1.GroupVersion.WithKind(v1alpha1.KindMetaStoreKeyspace))
 }

@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// observeBootstrap determines whether the keyspace is still waiting for its bootstrap restore, which
+// observeBootstrapRestore determines whether the keyspace is still waiting for its bootstrap restore, which
 // annotates the MetaStoreKeyspace when it completes. Until then, only the restore gets a Secret. Its
 // credentials stop working once clients get their own Secret.
 func (r *Reconciler) observeBootstrap(ctx context.Context, o *observation) error {
@@ -34,7 +34,8 @@ func (r *Reconciler) observeBootstrap(ctx context.Context, o *observation) error
 	return nil
 }
 
-// bootstrapProgress describes the progress of the bootstrap restore. restore is nil if it does not exist.
+// bootstrapRestoreBlocker describes the progress of the bootstrap restore. restore is nil if it does not
+// exist.
 func bootstrapProgress(k *v1alpha1.MetaStoreKeyspace, name string, restore *v1alpha1.MetaStoreRestore) *keyspace.Blocker {
 	wait := func(needsUser bool, format string, args ...any) *keyspace.Blocker {
 		return &keyspace.Blocker{

@@ -18,14 +18,14 @@ import (
 // timeout instead of one per keyspace. The zero value is ready for concurrent use.
 type connectionCache struct {
 	mu sync.Mutex
-	// entries is guarded by mu. Its values are immutable.
+	// connectionsByCluster is guarded by mu. Its values are immutable.
 	entries map[types.NamespacedName]connection
-	// invalidatedAt is guarded by mu. It records when each cluster last changed, for changes within
-	// maxLookupDuration.
+	// invalidationTimeByCluster is guarded by mu. It records when each cluster last changed, for changes
+	// within maxConnectionLookupDuration.
 	invalidatedAt map[types.NamespacedName]time.Time
 }
 
-// maxLookupDuration is an upper bound on the time to resolve a connection and query the members.
+// maxConnectionLookupDuration is an upper bound on the time to resolve a connection and query the members.
 const maxLookupDuration = 10 * time.Minute
 
 type connection struct {
@@ -35,11 +35,11 @@ type connection struct {
 	clusterUID      types.UID
 	lookupStartedAt time.Time
 	expiresAt       time.Time
-	// lastErr, if not nil, is why the members did not respond.
+	// unreachableErr, if not nil, is why the members did not respond.
 	lastErr error
 }
 
-// connect returns the connection to the members of a cluster.
+// connectToCluster returns the connection to the members of a cluster.
 func (r *Reconciler) connect(ctx context.Context, c *v1alpha1.MetaStoreCluster) (connection, error) {
 	now := r.Now()
 	if known, ok := r.connections.get(c, now); ok {
@@ -96,7 +96,7 @@ func (s *connectionCache) invalidate(cluster types.NamespacedName, now time.Time
 	delete(s.entries, cluster)
 }
 
-// markUnreachable caches the error of a cluster whose members did not respond.
+// markClusterUnreachable caches the error of a cluster whose members did not respond.
 func (r *Reconciler) markUnreachable(c *v1alpha1.MetaStoreCluster, conn connection, err error) {
 	conn.lastErr, conn.expiresAt = err, r.Now().Add(r.Requeue.Waiting)
 	r.connections.put(c, conn)

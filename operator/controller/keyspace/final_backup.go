@@ -29,7 +29,7 @@ const (
 )
 
 const (
-	// purposeDeletion is the value of LabelPurpose on final backups.
+	// backupPurposeDeletion is the value of LabelPurpose on final backups.
 	purposeDeletion = "deletion"
 	// annotationUsersRevision records, on a final backup, the keyspace's UsersRevision just before the
 	// backup.
@@ -82,7 +82,7 @@ func (r *Reconciler) observeFinalBackup(ctx context.Context, o *observation) err
 	return err
 }
 
-// findBackup returns the state of the final backup with the given name.
+// findFinalBackup returns the state of the final backup with the given name.
 func (r *Reconciler) findBackup(ctx context.Context, o *observation, all []v1alpha1.MetaStoreBackup, name string) (*keyspace.Backup, error) {
 	out := &keyspace.Backup{Name: name}
 	i := slices.IndexFunc(all, func(b v1alpha1.MetaStoreBackup) bool {

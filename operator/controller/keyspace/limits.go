@@ -55,7 +55,7 @@ func requestedSettings(s *v1alpha1.MetaStoreKeyspaceSpec) (out member.KeyspaceSe
 	return out, nil
 }
 
-// limits returns the maximums that the cluster allows for each keyspace.
+// clusterKeyspaceLimits returns the maximums that the cluster allows for each keyspace.
 func (o *observation) limits() (out keyspace.Limits) {
 	if t := o.cluster.Status.EffectiveTuning; t != nil {
 		out.MembersQuotaBytes = t.QuotaBackendBytes

@@ -20,16 +20,16 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// observation holds a MetaStoreKeyspace and everything that it depends on, as read at the start of a
+// observedKeyspace holds a MetaStoreKeyspace and everything that it depends on, as read at the start of a
 // reconcile.
 type observation struct {
 	now    time.Time
 	object *v1alpha1.MetaStoreKeyspace
 	// cluster is nil if the cluster does not exist or is not watched.
 	cluster *v1alpha1.MetaStoreCluster
-	// conn is the connection to the cluster's members. It is empty if the cluster is unavailable.
+	// clusterConn is the connection to the cluster's members. It is empty if the cluster is unavailable.
 	conn connection
-	// secret is nil if the Secret does not exist. credentials is its desired content.
+	// secret is nil if the Secret does not exist. desiredCredentials is its desired content.
 	secret      *corev1.Secret
 	credentials keyspace.Credentials
 	state       keyspace.State
@@ -50,15 +50,15 @@ func (r *Reconciler) observe(ctx context.Context, k *v1alpha1.MetaStoreKeyspace)
 	return o, nil
 }
 
-// reject records why the cluster does not serve the object, unless a reason is already recorded. needsUser is
-// true if only the user can resolve it.
+// recordClusterRejection records why the cluster does not serve the object, unless a reason is already
+// recorded. needsUser is true if only the user can resolve it.
 func (o *observation) reject(needsUser bool, reason, format string, args ...any) {
 	if o.state.Rejected == nil {
 		o.state.Rejected = &keyspace.Blocker{Reason: reason, Message: fmt.Sprintf(format, args...), NeedsUser: needsUser}
 	}
 }
 
-// setUnreachable records why the members cannot be queried, unless a reason is already recorded.
+// recordClusterUnreachable records why the members cannot be queried, unless a reason is already recorded.
 func (o *observation) setUnreachable(reason, format string, args ...any) {
 	if o.state.Unreachable == nil {
 		o.state.Unreachable = &keyspace.Blocker{Reason: reason, Message: fmt.Sprintf(format, args...)}
@@ -110,8 +110,8 @@ func isRestoring(c *v1alpha1.MetaStoreCluster) bool {
 	return c.Status.Operation != nil && c.Status.Operation.Type == v1alpha1.OperationRestore
 }
 
-// observeAdmission determines whether the cluster accepts this object. An object that was served before may
-// always delete its data.
+// observeClusterAcceptance determines whether the cluster accepts this object. An object that was served
+// before may always delete its data.
 func (r *Reconciler) observeAdmission(ctx context.Context, o *observation) error {
 	c, key := o.cluster, cluster.KeyOf(o.object)
 	if c == nil || o.state.Deleting && o.state.Created {
@@ -141,7 +141,7 @@ func (r *Reconciler) observeAdmission(ctx context.Context, o *observation) error
 	return nil
 }
 
-// routingBlocker returns why the keyspace's DNS name may not route to its cluster, or nil if it does. The
+// dnsRoutingBlocker returns why the keyspace's DNS name may not route to its cluster, or nil if it does. The
 // cluster's condition may be False briefly while other keyspaces get their names, which does not affect an
 // existing keyspace.
 func (o *observation) routingBlocker() *keyspace.Blocker {
@@ -193,7 +193,7 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observation) error 
 	return nil
 }
 
-// lacksCertificates reports whether client TLS is configured but not yet in effect on all members. The
+// membersLackCertificates reports whether client TLS is configured but not yet in effect on all members. The
 // keyspace is then left unchanged. Otherwise, losing the cluster's Secret would open its keyspaces to
 // everyone.
 func (o *observation) lacksCertificates() bool {

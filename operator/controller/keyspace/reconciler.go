@@ -47,24 +47,24 @@ import (
 // Reconciler reconciles MetaStoreKeyspaces. All exported fields must be set before SetupWithManager, and must
 // not change afterwards.
 type Reconciler struct {
-	// Client reads from the cache and writes to the API server. Live reads directly from the API server.
+	// Client reads from the cache and writes to the API server. APIReader reads directly from the API server.
 	Client client.Client
 	Live   client.Reader
-	// Connect returns the endpoints and credentials for a cluster's members.
+	// ResolveMemberConnection returns the endpoints and credentials for a cluster's members.
 	Connect func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.Connection, error)
-	// Members returns a keyspace client that uses the given credentials.
+	// NewKeyspaceClient returns a keyspace client that uses the given credentials.
 	Members func(member.Credentials) member.Keyspaces
-	// Certificates holds the lifetimes of the certificates that the operator issues.
+	// CertificateLifetimes holds the lifetimes of the certificates that the operator issues.
 	Certificates pki.Lifetimes
-	// Namespace is the only namespace that the operator watches; empty for all.
+	// WatchNamespace is the only namespace that the operator watches; empty for all.
 	Namespace string
 	Events    events.EventRecorder
-	// Requeue holds the requeue intervals. There may be thousands of keyspaces, and watches cover changes to
-	// them and their clusters, so Waiting and Idle are longer than for other controllers.
+	// RequeueIntervals holds the requeue intervals. There may be thousands of keyspaces, and watches cover
+	// changes to them and their clusters, so Waiting and Idle are longer than for other controllers.
 	Requeue kube.RequeueIntervals
 	// Now returns the current time. Tests replace it.
 	Now func() time.Time
-	// Concurrency is the maximum number of concurrent reconciles.
+	// MaxConcurrentReconciles is the maximum number of concurrent reconciles.
 	Concurrency int
 
 	connections  connectionCache
@@ -95,8 +95,8 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 		Complete(r)
 }
 
-// clusterUpdates returns a predicate that passes only the matching cluster updates. Other updates occur every
-// few seconds.
+// clusterUpdatePredicate returns a predicate that passes only the matching cluster updates. Other updates
+// occur every few seconds.
 func clusterUpdates(match func(before, after *v1alpha1.MetaStoreCluster) bool) predicate.Predicate {
 	return predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 		before, ok := e.ObjectOld.(*v1alpha1.MetaStoreCluster)
@@ -105,14 +105,14 @@ func clusterUpdates(match func(before, after *v1alpha1.MetaStoreCluster) bool) p
 	}}
 }
 
-// affectsAllKeyspaces reports whether an update concerns every keyspace of the cluster.
+// updateAffectsAllKeyspaces reports whether an update concerns every keyspace of the cluster.
 func affectsAllKeyspaces(before, after *v1alpha1.MetaStoreCluster) bool {
 	return before.Generation != after.Generation || before.Status.ClusterID != after.Status.ClusterID || isRestoring(before) != isRestoring(after) ||
 		conditionChanged(before, after, v1alpha1.ConditionAvailable) || conditionChanged(before, after, v1alpha1.ConditionTLSReady)
 }
 
-// mayUnblockKeyspaces reports whether an update may be what an unready keyspace is waiting for. Such updates
-// are frequent while many keyspaces are being created.
+// updateMayUnblockKeyspaces reports whether an update may be what an unready keyspace is waiting for. Such
+// updates are frequent while many keyspaces are being created.
 func mayUnblockKeyspaces(before, after *v1alpha1.MetaStoreCluster) bool {
 	return conditionChanged(before, after, v1alpha1.ConditionKeyspacesReady) || conditionChanged(before, after, v1alpha1.ConditionUpToDate)
 }
@@ -121,9 +121,9 @@ func conditionChanged(a, b *v1alpha1.MetaStoreCluster, conditionType string) boo
 	return meta.IsStatusConditionTrue(a.Status.Conditions, conditionType) != meta.IsStatusConditionTrue(b.Status.Conditions, conditionType)
 }
 
-// mapCertificateSecret maps the Secret with a cluster's member certificates to the cluster's keyspaces. The
-// members switch to a new CA minutes after it appears in this Secret, and keyspace clients must trust it by
-// then.
+// mapCertSecretToKeyspaces maps the Secret with a cluster's member certificates to the cluster's keyspaces.
+// The members switch to a new CA minutes after it appears in this Secret, and keyspace clients must trust it
+// by then.
 func (r *Reconciler) mapCertificateSecret(ctx context.Context, s client.Object) []reconcile.Request {
 	clusterName := s.GetLabels()[kube.LabelInstance]
 	first := resources.CertificatesName(clusterName)

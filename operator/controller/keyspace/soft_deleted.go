@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/operator/controller/kube"
 )
 
-// observeSoftDeleted handles a keyspace that is deleted but still recoverable. An empty keyspace must not
-// take its name while clients expect the data.
+// observeSoftDeletedKeyspace handles a keyspace that is deleted but still recoverable. An empty keyspace must
+// not take its name while clients expect the data.
 //
 // An object without status is either new or restored from a backup of Kubernetes objects. A restored object
 // comes with its Secret, which then has no owner. Without that evidence the object counts as new, because

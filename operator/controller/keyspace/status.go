@@ -64,7 +64,7 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observation, d keyspac
 	return nil
 }
 
-// secretToReport returns the name of the clients' Secret for the status, or "" if they have none.
+// secretNameForStatus returns the name of the clients' Secret for the status, or "" if they have none.
 func (o *observation) secretToReport() string {
 	switch w := &o.state; {
 	case w.SecretTaken && o.object.Spec.Bootstrap == nil: // with a bootstrap restore, the name also records its completion
@@ -79,7 +79,7 @@ func (o *observation) secretToReport() string {
 // shorter than the periodic reconcile interval, so that each periodic reconcile can update it.
 const revisionUpdateInterval = 5*time.Minute - 10*time.Second
 
-// lastStatusUpdate returns when the operator last changed the status, according to managedFields.
+// lastStatusUpdateTime returns when the operator last changed the status, according to managedFields.
 func lastStatusUpdate(k *v1alpha1.MetaStoreKeyspace) time.Time {
 	var last time.Time
 	for _, m := range k.ManagedFields {
@@ -90,8 +90,8 @@ func lastStatusUpdate(k *v1alpha1.MetaStoreKeyspace) time.Time {
 	return last
 }
 
-// sizeToReport returns the previously reported size until the actual size differs by 1% of the quota, or at
-// least 1 MiB. Thousands of keyspaces change constantly, and each update is a write to the API server.
+// sizeBytesForStatus returns the previously reported size until the actual size differs by 1% of the quota,
+// or at least 1 MiB. Thousands of keyspaces change constantly, and each update is a write to the API server.
 func sizeToReport(reported int64, p *member.Keyspace) int64 {
 	const minChangeBytes = 1 << 20
 	if reported != 0 && max(reported-p.SizeBytes, p.SizeBytes-reported) < max(minChangeBytes, p.QuotaBytes/100) {
@@ -100,7 +100,7 @@ func sizeToReport(reported int64, p *member.Keyspace) int64 {
 	return p.SizeBytes
 }
 
-// endpoints returns the client URLs. An additional domain is not published until all members are configured
+// clientURLs returns the client URLs. An additional domain is not published until all members are configured
 // with it, because the others would route its clients to the default keyspace.
 func (o *observation) endpoints() []string {
 	out := []string{o.credentials.Endpoint}

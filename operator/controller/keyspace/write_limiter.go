@@ -8,16 +8,16 @@ import (
 )
 
 const (
-	// maxSecretWrites is how often the operator writes a Secret within secretWriteWindow.
+	// maxSecretWritesPerWindow is how often the operator writes a Secret within secretWriteWindow.
 	maxSecretWrites   = 5
 	secretWriteWindow = 5 * time.Minute
 )
 
-// writeLimiter limits how often each object's Secret is written. Another controller or an admission policy
-// may revert every write, which must not cause a hot loop. The zero value is ready for concurrent use.
+// secretWriteLimiter limits how often each object's Secret is written. Another controller or an admission
+// policy may revert every write, which must not cause a hot loop. The zero value is ready for concurrent use.
 type writeLimiter struct {
 	mu sync.Mutex
-	// bursts is guarded by mu. It holds the objects whose Secrets were written recently.
+	// countersByObjectUID is guarded by mu. It holds the objects whose Secrets were written recently.
 	bursts map[types.UID]burst
 }
 
@@ -28,7 +28,7 @@ type burst struct {
 
 func (b burst) expired(now time.Time) bool { return !now.Before(b.since.Add(secretWriteWindow)) }
 
-// exceeded reports whether an object's Secret has reached its write limit.
+// limitReached reports whether an object's Secret has reached its write limit.
 func (w *writeLimiter) exceeded(object types.UID, now time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -36,7 +36,7 @@ func (w *writeLimiter) exceeded(object types.UID, now time.Time) bool {
 	return b.count >= maxSecretWrites && !b.expired(now)
 }
 
-// record counts a write.
+// recordWrite counts a write.
 func (w *writeLimiter) record(object types.UID, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

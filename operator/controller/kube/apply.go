@@ -23,9 +23,9 @@ import (
 // in the desired state from fields that the API server has defaulted.
 const annotationAppliedHash = "metastore.io/applied-hash"
 
-// WithAppliedHash adds the hash of an object to its annotations, as ApplyBackoff.NeedsApply and Apply
-// require. The hash excludes a StatefulSet's replicas, which change with every scaling step, and its volume
-// claim templates, which are immutable.
+// WithAppliedHash adds the hash of an object to its annotations, as ApplyBackoff.NeedsApply and
+// ServerSideApply require. The hash excludes a StatefulSet's replicas, which change with every scaling step,
+// and its volume claim templates, which are immutable.
 func WithAppliedHash[T client.Object](o T) T {
 	hashed := o.DeepCopyObject()
 	if set, ok := hashed.(*appsv1.StatefulSet); ok {
@@ -45,9 +45,9 @@ func WithAppliedHash[T client.Object](o T) T {
 	return o
 }
 
-// differs reports whether a desired object has to be applied: the live object is missing, was applied with a
-// different hash, or has a field that another manager changed or removed. Fields that others have added are
-// ignored.
+// differsFromLive reports whether a desired object has to be applied: the live object is missing, was applied
+// with a different hash, or has a field that another manager changed or removed. Fields that others have
+// added are ignored.
 //
 // Ownership is compared instead of values. If the operator still owns a field whose value differs, the API
 // server or an admission policy changed the value, and would do so again.
@@ -61,11 +61,11 @@ func differs(desired, live client.Object) bool {
 // WasApplied reports whether the operator has applied an object with server-side apply.
 func WasApplied(live client.Object) bool { return ownedFields(live) != nil }
 
-// isNil reports whether o is nil or holds a nil pointer.
+// isNilObject reports whether o is nil or holds a nil pointer.
 func isNil(o client.Object) bool { return o == nil || reflect.ValueOf(o).IsNil() }
 
-// Apply applies an object from WithAppliedHash with server-side apply. If resourceVersion is set, the API
-// server rejects the request if the object has changed since it was observed.
+// ServerSideApply applies an object from WithAppliedHash with server-side apply. If resourceVersion is set,
+// the API server rejects the request if the object has changed since it was observed.
 func Apply(ctx context.Context, c client.Client, live client.Reader, o client.Object, resourceVersion string) error {
 	body, err := applyBody(o, resourceVersion)
 	if err != nil {
@@ -87,7 +87,7 @@ func Apply(ctx context.Context, c client.Client, live client.Reader, o client.Ob
 	return err
 }
 
-// applyBody returns the request body for a server-side apply.
+// serverSideApplyBody returns the request body for a server-side apply.
 func applyBody(o client.Object, resourceVersion string) ([]byte, error) {
 	fields := ownableFields(o)
 	if resourceVersion != "" {
@@ -96,8 +96,8 @@ func applyBody(o client.Object, resourceVersion string) ([]byte, error) {
 	return json.Marshal(fields)
 }
 
-// ownableFields converts an object to unstructured form, without the fields that typed objects always
-// serialize but that the operator must not own.
+// toUnstructuredForApply converts an object to unstructured form, without the fields that typed objects
+// always serialize but that the operator must not own.
 func ownableFields(o client.Object) map[string]any {
 	if u, ok := o.(*unstructured.Unstructured); ok {
 		o = u.DeepCopy() // the converter would return the original map

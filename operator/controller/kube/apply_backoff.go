@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// maxImmediateApplies is how often an object is reapplied without delay.
+	// maxAppliesBeforeBackoff is how often an object is reapplied without delay.
 	maxImmediateApplies = 5
-	// initialBackoff and maxBackoff bound the exponential backoff that follows.
+	// initialApplyBackoff and maxApplyBackoff bound the exponential backoff that follows.
 	initialBackoff = time.Second
 	maxBackoff     = 5 * time.Minute
 )
@@ -23,14 +23,15 @@ const (
 // zero value is ready for concurrent use.
 type ApplyBackoff struct {
 	mu sync.Mutex
-	// applied is guarded by mu.
+	// lastApplyByObjectKey is guarded by mu.
 	applied map[string]applyRecord
 }
 
 // applyRecord describes the last apply of an object.
 type applyRecord struct {
 	hash string
-	// count is how many times in a row the same hash was applied, less than 2*maxBackoff apart.
+	// consecutiveApplyCount is how many times in a row the same hash was applied, less than 2*maxApplyBackoff
+	// apart.
 	count int
 	at    time.Time
 }
@@ -77,7 +78,7 @@ func (c *ApplyBackoff) RecordApply(cluster client.ObjectKey, name string, desire
 	c.applied[key] = next
 }
 
-// Forget drops all records of a deleted cluster.
+// ForgetCluster drops all records of a deleted cluster.
 func (c *ApplyBackoff) Forget(cluster client.ObjectKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -88,7 +89,7 @@ func (c *ApplyBackoff) Forget(cluster client.ObjectKey) {
 	}
 }
 
-// describeConflict returns a message that says who reverts the operator's changes.
+// describeApplyConflict returns a message that says who reverts the operator's changes.
 func describeConflict(name string, desired, live client.Object) string {
 	if isNil(live) {
 		return fmt.Sprintf("Another client keeps deleting %s; find and stop it", name)

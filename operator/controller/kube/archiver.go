@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// ColocateWithArchiver schedules a Job on the archiver's node if it needs a destination PVC that an archiver
-// keeps mounted, and that only one node at a time can mount. Other Jobs are left unchanged.
+// ColocateJobWithArchiver schedules a Job on the archiver's node if it needs a destination PVC that an
+// archiver keeps mounted, and that only one node at a time can mount. Other Jobs are left unchanged.
 func ColocateWithArchiver(ctx context.Context, live client.Reader, job *batchv1.Job) error {
 	name := resources.MountedDestinationPVC(&job.Spec.Template.Spec)
 	if name == "" {

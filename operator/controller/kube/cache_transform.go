@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// StripMetadata is the transform of every cache. It drops the annotations and managedFields that
-// the operator does not read. They can be larger than the rest of an object, and kubectl's
+// StripUnusedMetadata is the transform of every cache. It drops the annotations and managedFields that the
+// operator does not read. They can be larger than the rest of an object, and kubectl's
 // last-applied-configuration annotation on a Secret contains the Secret's data.
 //
 // A cached object is therefore incomplete. Write it with a patch that names single annotations: an
@@ -39,8 +39,8 @@ func cachedAnnotations(o metav1.Object) map[string]string {
 	return kept
 }
 
-// cachedManagedFields keeps the field set that the operator has applied, which shows drift. Of the
-// other entries it keeps only who wrote when.
+// managedFieldsToCache keeps the field set that the operator has applied, which shows drift. Of the other
+// entries it keeps only who wrote when.
 func cachedManagedFields(o metav1.Object) []metav1.ManagedFieldsEntry {
 	switch o.(type) {
 	case *v1alpha1.MetaStoreBackup, *v1alpha1.MetaStoreBackupSchedule, *corev1.Pod, *corev1.Namespace, *metav1.PartialObjectMetadata:

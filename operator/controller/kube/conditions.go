@@ -8,17 +8,17 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// True returns a condition with the status True. SetCondition fills in the remaining fields.
+// TrueCondition returns a condition with the status True. SetCondition fills in the remaining fields.
 func True(reason, message string) metav1.Condition {
 	return metav1.Condition{Status: metav1.ConditionTrue, Reason: reason, Message: message}
 }
 
-// False returns a condition with the status False.
+// FalseCondition returns a condition with the status False.
 func False(reason, message string) metav1.Condition {
 	return metav1.Condition{Status: metav1.ConditionFalse, Reason: reason, Message: message}
 }
 
-// Unknown returns a condition with the status Unknown.
+// UnknownCondition returns a condition with the status Unknown.
 func Unknown(reason, message string) metav1.Condition {
 	return metav1.Condition{Status: metav1.ConditionUnknown, Reason: reason, Message: message}
 }

@@ -14,11 +14,12 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// maxNoteBytes is the API server's size limit for an event's note. An event with a longer note is rejected.
+// maxEventNoteBytes is the API server's size limit for an event's note. An event with a longer note is
+// rejected.
 const maxNoteBytes = 1024
 
-// TruncateNotes returns a recorder that truncates event notes to maxNoteBytes. The full text is in the
-// operator's log and, if it describes a state, in the object's status.
+// NewTruncatingRecorder returns a recorder that truncates event notes to maxEventNoteBytes. The full text is
+// in the operator's log and, if it describes a state, in the object's status.
 func TruncateNotes(r events.EventRecorder) events.EventRecorder { return truncatingRecorder{r} }
 
 type truncatingRecorder struct{ events.EventRecorder }
@@ -27,7 +28,7 @@ func (r truncatingRecorder) Eventf(regarding, related runtime.Object, eventType,
 	r.EventRecorder.Eventf(regarding, related, eventType, reason, action, "%s", truncate(fmt.Sprintf(note, args...), maxNoteBytes))
 }
 
-// truncate shortens text to at most maxBytes, without splitting a UTF-8 sequence.
+// truncateUTF8 shortens text to at most maxBytes, without splitting a UTF-8 sequence.
 func truncate(text string, maxBytes int) string {
 	const ellipsis = "..."
 	if len(text) <= maxBytes {
@@ -48,10 +49,10 @@ const (
 
 // +kubebuilder:rbac:groups="",resources=events,verbs=list
 
-// PodRejection explains why the API server rejects a pod of a StatefulSet or a Job, for example because of a
-// quota, and what to do about it. It returns "" if the pod was created, or if the operator may not read
-// events. Rejections are visible only in the owner's events, and match selects this pod's events by their
-// message.
+// DiagnosePodRejection explains why the API server rejects a pod of a StatefulSet or a Job, for example
+// because of a quota, and what to do about it. It returns "" if the pod was created, or if the operator may
+// not read events. Rejections are visible only in the owner's events, and match selects this pod's events by
+// their message.
 func PodRejection(ctx context.Context, live client.Reader, namespace, ownerKind, owner, pod string, match func(message string) bool) (string, error) {
 	list := &corev1.EventList{}
 	err := live.List(ctx, list, client.InNamespace(namespace), client.MatchingFields{"involvedObject.kind": ownerKind, "involvedObject.name": owner})
@@ -84,7 +85,7 @@ func eventTime(e *corev1.Event) time.Time {
 	return e.EventTime.Time
 }
 
-// explainRejection turns a FailedCreate event into a message with advice.
+// explainFailedCreateEvent turns a FailedCreate event into a message with advice.
 func explainRejection(pod, event string) string {
 	if _, why, ok := strings.Cut(event, "failed error: "); ok {
 		event = why

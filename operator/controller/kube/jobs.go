@@ -26,8 +26,8 @@ func BackupOutcome(b *v1alpha1.MetaStoreBackup) backup.Outcome {
 	return ""
 }
 
-// JobState returns the state of a backup or restore Job, with the result of its newest pods, or nil if j is
-// nil. Pods are read from pods. If the Job has no pod, its events are read from live.
+// ObserveJobState returns the state of a backup or restore Job, with the result of its newest pods, or nil if
+// j is nil. Pods are read from pods. If the Job has no pod, its events are read from live.
 func JobState(ctx context.Context, pods, live client.Reader, j *batchv1.Job) (*backup.Job, error) {
 	if j == nil {
 		return nil, nil
@@ -79,8 +79,8 @@ func JobState(ctx context.Context, pods, live client.Reader, j *batchv1.Job) (*b
 	return f, nil
 }
 
-// newestPods returns the newest of a Job's pods that has reported a result, and the newest pod overall. Each
-// may be nil.
+// newestJobPods returns the newest of a Job's pods that has reported a result, and the newest pod overall.
+// Each may be nil.
 func newestPods(j *batchv1.Job, pods []corev1.Pod) (ended, newest *corev1.Pod) {
 	for i := range pods {
 		p := &pods[i]
@@ -97,7 +97,7 @@ func newestPods(j *batchv1.Job, pods []corev1.Pod) (ended, newest *corev1.Pod) {
 	return ended, newest
 }
 
-// podResult returns the result in a pod's termination message, or nil.
+// jobResultFromPod returns the result in a pod's termination message, or nil.
 func podResult(p *corev1.Pod) *backup.Result {
 	for _, s := range p.Status.ContainerStatuses {
 		if s.Name != resources.Container || s.State.Terminated == nil {
@@ -110,7 +110,7 @@ func podResult(p *corev1.Pod) *backup.Result {
 	return nil
 }
 
-// reasonUnschedulable is the reason that PodProblem returns for a pod that cannot be scheduled.
+// reasonUnschedulable is the reason that ExplainPodNotRunning returns for a pod that cannot be scheduled.
 const reasonUnschedulable = "Unschedulable"
 
 // pvcWithoutStorageClass returns the name of a PVC of the pod that is pending because it has no StorageClass,
@@ -132,7 +132,7 @@ func pvcWithoutStorageClass(ctx context.Context, live client.Reader, p *corev1.P
 	return "", nil
 }
 
-// PodProblem explains why a pod is not running. It returns empty strings if there is no problem.
+// ExplainPodNotRunning explains why a pod is not running. It returns empty strings if there is no problem.
 func PodProblem(p *corev1.Pod) (reason, message string) {
 	if c := PodCondition(p, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
 		return reasonUnschedulable, fmt.Sprintf("Pod %s cannot be scheduled: %s", p.Name, c.Message)

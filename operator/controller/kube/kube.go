@@ -2,7 +2,7 @@
 // server-side apply, deletes and patches objects with UID preconditions, sets conditions, emits events, and
 // interprets the status of Jobs, pods and volumes.
 //
-// The package makes no decisions, and keeps no state except in ApplyBackoff and OptionalCache. Package
+// The package makes no decisions, and keeps no state except in ApplyBackoff and OptionalKindCache. Package
 // controller re-exports RequeueIntervals.
 package kube
 
@@ -34,15 +34,15 @@ const (
 type RequeueIntervals struct {
 	// AfterStep is the delay after a step, which lets the caches catch up.
 	AfterStep time.Duration
-	// Waiting is the polling interval while the reconciler is waiting for something.
+	// WhileWaiting is the polling interval while the reconciler is waiting for something.
 	Waiting time.Duration
-	// Idle is the polling interval while there is nothing to wait for.
+	// WhileIdle is the polling interval while there is nothing to wait for.
 	Idle time.Duration
-	// Retry and MaxRetry bound the exponential backoff after errors.
+	// InitialErrorBackoff and MaxErrorBackoff bound the exponential backoff after errors.
 	Retry, MaxRetry time.Duration
 }
 
-// Options returns the controller options that all controllers use.
+// ControllerOptions returns the controller options that all controllers use.
 func (p RequeueIntervals) Options(concurrency int) controller.Options {
 	return controller.Options{
 		MaxConcurrentReconciles: max(1, concurrency),
@@ -53,13 +53,13 @@ func (p RequeueIntervals) Options(concurrency int) controller.Options {
 // ErrStaleObservation means that an action was based on an observation that is out of date.
 var ErrStale = errors.New("the object has changed since it was observed")
 
-// IsStale reports whether an action failed only because an object has changed since it was observed. The next
-// reconcile sees the change, so such a failure is not reported to the user.
+// IsStaleObservation reports whether an action failed only because an object has changed since it was
+// observed. The next reconcile sees the change, so such a failure is not reported to the user.
 func IsStale(err error) bool {
 	return err != nil && (apierrors.IsConflict(err) || errors.Is(err, ErrStale))
 }
 
-// Fetch gets the named object from the namespace of sibling. It returns nil if the object does not exist.
+// GetOrNil gets the named object from the namespace of sibling. It returns nil if the object does not exist.
 func Fetch[T client.Object](ctx context.Context, c client.Reader, sibling client.Object, name string, into T) (T, error) {
 	var zero T
 	err := c.Get(ctx, client.ObjectKey{Namespace: sibling.GetNamespace(), Name: name}, into)
@@ -72,7 +72,7 @@ func Fetch[T client.Object](ctx context.Context, c client.Reader, sibling client
 	return zero, fmt.Errorf("get %T %s: %w", into, name, err)
 }
 
-// DeleteObserved deletes an object with a UID precondition, so that a newer object with the same name is
+// DeleteIfUIDMatches deletes an object with a UID precondition, so that a newer object with the same name is
 // never deleted. It succeeds if the object is already gone.
 func DeleteObserved(ctx context.Context, c client.Client, o client.Object, opts ...client.DeleteOption) error {
 	uid := o.GetUID()
@@ -83,7 +83,7 @@ func DeleteObserved(ctx context.Context, c client.Client, o client.Object, opts 
 	return nil
 }
 
-// PatchObserved sends a merge patch with a UID precondition, so that a newer object with the same name is
+// PatchIfUIDMatches sends a merge patch with a UID precondition, so that a newer object with the same name is
 // never patched. It does not modify o.
 func PatchObserved(ctx context.Context, c client.Client, o client.Object, patch map[string]any) error {
 	metadata, _ := patch["metadata"].(map[string]any)

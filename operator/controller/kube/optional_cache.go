@@ -22,15 +22,15 @@ import (
 // crdPollInterval is how often the operator checks for a CRD that is not installed yet.
 const crdPollInterval = 30 * time.Second
 
-// OptionalCache caches the kinds that the operator started to watch after its first release.
+// OptionalKindCache caches the kinds that the operator started to watch after its first release.
 //
 // The manager's cache is unsuitable for them. If the operator is upgraded without its RBAC rules or CRDs, it
 // cannot list these kinds, so that cache would never sync and no controller would start. The methods are safe
 // for concurrent use.
 type OptionalCache struct{ cache cache.Cache }
 
-// NewOptionalCache creates the cache and adds it to the manager. For the kinds in managedOnly, it holds only
-// the objects that the operator manages. namespace is the namespace to watch, or empty for all.
+// NewOptionalKindCache creates the cache and adds it to the manager. For the kinds in managedOnly, it holds
+// only the objects that the operator manages. namespace is the namespace to watch, or empty for all.
 func NewOptionalCache(mgr ctrl.Manager, namespace string, managedOnly ...client.Object) (*OptionalCache, error) {
 	options := cache.Options{
 		HTTPClient: mgr.GetHTTPClient(), Scheme: mgr.GetScheme(), Mapper: mgr.GetRESTMapper(), ByObject: map[client.Object]cache.ByObject{},
@@ -52,8 +52,8 @@ func NewOptionalCache(mgr ctrl.Manager, namespace string, managedOnly ...client.
 	return &OptionalCache{cache: c}, nil
 }
 
-// Source returns an event source for a kind. If the kind's CRD is not installed yet, the watch starts as soon
-// as it is.
+// EventSource returns an event source for a kind. If the kind's CRD is not installed yet, the watch starts as
+// soon as it is.
 func (c *OptionalCache) Source(kind client.Object, mapFunc handler.MapFunc, predicates ...predicate.Predicate) source.Source {
 	return source.Func(func(ctx context.Context, queue workqueue.TypedRateLimitingInterface[reconcile.Request]) error {
 		start := func() error {
@@ -82,8 +82,8 @@ func (c *OptionalCache) Source(kind client.Object, mapFunc handler.MapFunc, pred
 	})
 }
 
-// Reader returns the cache once it has synced the given kind, and live until then. A nil OptionalCache always
-// returns live.
+// ReaderForKind returns the cache once it has synced the given kind, and live until then. A nil
+// OptionalKindCache always returns live.
 func (c *OptionalCache) Reader(ctx context.Context, kind client.Object, live client.Reader) client.Reader {
 	if c == nil {
 		return live
@@ -94,7 +94,7 @@ func (c *OptionalCache) Reader(ctx context.Context, kind client.Object, live cli
 	return c.cache
 }
 
-// informer returns the informer for a kind without waiting for it to sync.
+// informerForKind returns the informer for a kind without waiting for it to sync.
 func (c *OptionalCache) informer(ctx context.Context, kind client.Object) (cache.Informer, error) {
 	return c.cache.GetInformer(ctx, kind, cache.BlockUntilSynced(false))
 }

@@ -15,13 +15,13 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// fieldSet is a set of fields in the managedFields format: "f:name" is a field, `k:{"name":"x"}` is the list
-// item with that key, and "." is the field or item itself without its content. An empty set stands for an
-// atomic value, which can have only one owner.
+// managedFieldSet is a set of fields in the managedFields format: "f:name" is a field, `k:{"name":"x"}` is
+// the list item with that key, and "." is the field or item itself without its content. An empty set stands
+// for an atomic value, which can have only one owner.
 type fieldSet map[string]any
 
-// ownedFields returns the fields that the operator has applied and still owns. A field that another client
-// changes gets a new owner, and a removed field has none.
+// operatorOwnedFields returns the fields that the operator has applied and still owns. A field that another
+// client changes gets a new owner, and a removed field has none.
 func ownedFields(o client.Object) fieldSet {
 	for _, entry := range o.GetManagedFields() {
 		if isOwnApply(entry) {
@@ -31,7 +31,7 @@ func ownedFields(o client.Object) fieldSet {
 	return nil
 }
 
-// isOwnApply reports whether an entry records the operator's server-side apply.
+// isOperatorApplyEntry reports whether an entry records the operator's server-side apply.
 func isOwnApply(entry metav1.ManagedFieldsEntry) bool {
 	return entry.Manager == resources.FieldManager && entry.Operation == metav1.ManagedFieldsOperationApply && entry.Subresource == ""
 }
@@ -44,7 +44,7 @@ func fieldsOfEntry(entry metav1.ManagedFieldsEntry) fieldSet {
 	return set
 }
 
-// child returns the subset for a field or list item. ok is false if the set does not contain it.
+// childSet returns the subset for a field or list item. ok is false if the set does not contain it.
 func (s fieldSet) child(element string) (child fieldSet, ok bool) {
 	fields, ok := s[element].(map[string]any)
 	return fields, ok
@@ -56,7 +56,8 @@ func (s fieldSet) isAtomic() bool {
 	return len(s) == 0 || len(s) == 1 && itself
 }
 
-// firstMissing returns the path of a field of desired that is not in the set, or "" if there is none.
+// firstMissingFieldPath returns the path of a field of desired that is not in the set, or "" if there is
+// none.
 func (s fieldSet) firstMissing(desired any) string {
 	switch w := desired.(type) {
 	case map[string]any:
@@ -92,7 +93,7 @@ func (s fieldSet) firstMissing(desired any) string {
 	return ""
 }
 
-// elementForItem returns the set's key for a list item, or "" if there is none.
+// pathElementForListItem returns the set's key for a list item, or "" if there is none.
 func (s fieldSet) elementForItem(item any) string {
 	for element := range s {
 		if text, keyed := strings.CutPrefix(element, "k:"); keyed && hasKey(item, text) {
@@ -105,8 +106,8 @@ func (s fieldSet) elementForItem(item any) string {
 	return ""
 }
 
-// hasKey reports whether a list item matches a list map key. A key field that the item omits has its default
-// value, and counts as matching.
+// itemMatchesListMapKey reports whether a list item matches a list map key. A key field that the item omits
+// has its default value, and counts as matching.
 func hasKey(item any, key string) bool {
 	fields, ok := item.(map[string]any)
 	var values map[string]json.RawMessage
@@ -129,7 +130,7 @@ func asJSON(value any) string {
 	return string(text)
 }
 
-// OwnedSecret returns the data and annotations of a Secret that the operator still owns.
+// OperatorOwnedSecretContent returns the data and annotations of a Secret that the operator still owns.
 func OwnedSecret(s *corev1.Secret) (data map[string][]byte, annotations map[string]string) {
 	owned := ownedFields(s)
 	metadata, _ := owned.child("f:metadata")
@@ -138,7 +139,7 @@ func OwnedSecret(s *corev1.Secret) (data map[string][]byte, annotations map[stri
 	return entriesIn(ownedData, s.Data), entriesIn(ownedAnnotations, s.Annotations)
 }
 
-// entriesIn returns the entries of a map whose keys are in a field set.
+// filterMapByFieldSet returns the entries of a map whose keys are in a field set.
 func entriesIn[V any](set fieldSet, entries map[string]V) map[string]V {
 	out := map[string]V{}
 	for key, value := range entries {
@@ -149,8 +150,8 @@ func entriesIn[V any](set fieldSet, entries map[string]V) map[string]V {
 	return out
 }
 
-// LostField returns the path of a field of desired that the operator no longer owns in live, or "" if it owns
-// them all.
+// FirstUnownedFieldPath returns the path of a field of desired that the operator no longer owns in live, or
+// "" if it owns them all.
 func LostField(desired, live client.Object) string {
 	owned := ownedFields(live)
 	if owned == nil {

@@ -19,8 +19,8 @@ func RestoreFinished(r *v1alpha1.MetaStoreRestore) bool {
 		meta.IsStatusConditionTrue(r.Status.Conditions, v1alpha1.ConditionFailed)
 }
 
-// BackupsInUse returns the names of the MetaStoreBackups that unfinished restores in a namespace reference,
-// either directly or by artifact path.
+// BackupsNeededByRestores returns the names of the MetaStoreBackups that unfinished restores in a namespace
+// reference, either directly or by artifact path.
 func BackupsInUse(ctx context.Context, c client.Reader, namespace string) (map[string]bool, error) {
 	restores := &v1alpha1.MetaStoreRestoreList{}
 	if err := c.List(ctx, restores, client.InNamespace(namespace)); err != nil {

@@ -12,8 +12,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// ClusterSecret returns a Secret that the operator writes for a cluster, or nil if it does not exist. If the
-// name already belongs to another cluster, the Secret uses a fallback name, and keeps that name after the
+// GetClusterSecret returns a Secret that the operator writes for a cluster, or nil if it does not exist. If
+// the name already belongs to another cluster, the Secret uses a fallback name, and keeps that name after the
 // other cluster is gone. actualName is the name that the Secret has or will have.
 func ClusterSecret(ctx context.Context, live client.Reader, c *v1alpha1.MetaStoreCluster, name string) (s *corev1.Secret, actualName string, err error) {
 	first, err := Fetch(ctx, live, c, name, &corev1.Secret{})

@@ -16,11 +16,11 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// takeOver resolves conflicts between the operator's fields and fields that others have added to the same
-// object, such as a second source for an environment variable, a duplicate port name, or a parameter of
-// another update strategy. The API server rejects the merged object as invalid, and an apply removes only
-// fields that its manager already owns. So the operator takes ownership of the whole spec, and its next apply
-// removes the unwanted fields.
+// takeOverFieldOwnership resolves conflicts between the operator's fields and fields that others have added
+// to the same object, such as a second source for an environment variable, a duplicate port name, or a
+// parameter of another update strategy. The API server rejects the merged object as invalid, and an apply
+// removes only fields that its manager already owns. So the operator takes ownership of the whole spec, and
+// its next apply removes the unwanted fields.
 //
 // If the API server rejects the desired object even on its own, there is no conflict to resolve, and the live
 // object is left unchanged.
@@ -93,8 +93,8 @@ func managedFieldsAfterTakeover(live *unstructured.Unstructured) []metav1.Manage
 	})
 }
 
-// allFields returns the set of all fields of a value, including unowned ones such as defaults. The owners'
-// sets show which lists are owned per item.
+// fieldSetOfValue returns the set of all fields of a value, including unowned ones such as defaults. The
+// owners' sets show which lists are owned per item.
 func allFields(value any, owners []fieldSet) map[string]any {
 	out := map[string]any{}
 	if !slices.ContainsFunc(owners, func(s fieldSet) bool { return !s.isAtomic() }) {
@@ -129,7 +129,8 @@ func children(sets []fieldSet, element string) []fieldSet {
 	return out
 }
 
-// lastWriter returns the field manager, other than the operator, that most recently wrote to an object.
+// lastOtherFieldManager returns the field manager, other than the operator, that most recently wrote to an
+// object.
 func lastWriter(live client.Object) string {
 	name, at := "", metav1.Time{}
 	for _, entry := range live.GetManagedFields() {

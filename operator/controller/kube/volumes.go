@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// BoundVolume returns the PersistentVolume that a PVC is bound to. It returns nil if the PVC is unbound, or
-// if the operator may not read volumes.
+// GetBoundVolume returns the PersistentVolume that a PVC is bound to. It returns nil if the PVC is unbound,
+// or if the operator may not read volumes.
 func BoundVolume(ctx context.Context, live client.Reader, pvc *corev1.PersistentVolumeClaim) (*corev1.PersistentVolume, error) {
 	if pvc.Spec.VolumeName == "" {
 		return nil, nil
@@ -29,9 +29,9 @@ func BoundVolume(ctx context.Context, live client.Reader, pvc *corev1.Persistent
 	return pv, nil
 }
 
-// LostArtifact returns a message if the artifact of a complete backup is lost, and otherwise "". The
-// destination PVC may have been deleted, and perhaps recreated. A deleted PVC remains Terminating until the
-// backup's Job is gone.
+// ExplainLostBackupArtifact returns a message if the artifact of a complete backup is lost, and otherwise "".
+// The destination PVC may have been deleted, and perhaps recreated. A deleted PVC remains Terminating until
+// the backup's Job is gone.
 func LostArtifact(ctx context.Context, live client.Reader, b *v1alpha1.MetaStoreBackup) (string, error) {
 	to := b.Spec.Destination.PVC
 	if to == nil {
@@ -44,8 +44,8 @@ func LostArtifact(ctx context.Context, live client.Reader, b *v1alpha1.MetaStore
 	return fmt.Sprintf("PVC %s was deleted, and the backup with it", to.ClaimName), nil
 }
 
-// Nodes returns the metadata of the nodes that match a selector. known is false if the operator may not list
-// nodes.
+// ListNodeMetadata returns the metadata of the nodes that match a selector. known is false if the operator
+// may not list nodes.
 func Nodes(ctx context.Context, live client.Reader, selector labels.Selector) (nodes []metav1.PartialObjectMetadata, known bool, err error) {
 	list := &metav1.PartialObjectMetadataList{}
 	list.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("NodeList"))

@@ -23,7 +23,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// act executes the decision's step and emits an event for it.
+// executeAndRecordStep executes the decision's step and emits an event for it.
 func (r *Reconciler) act(ctx context.Context, o *observation, d restore.Decision) error {
 	if d.Action == restore.Nothing {
 		return nil
@@ -85,7 +85,7 @@ func (r *Reconciler) setFinalizer(ctx context.Context, o *observation, on bool) 
 // annotationImage records the image with which the operator created a Job.
 const annotationImage = "metastore.io/image"
 
-// jobBuilder returns the builder for a restore's Jobs.
+// newJobBuilder returns the builder for a restore's Jobs.
 func (r *Reconciler) jobBuilder(o *observation) resources.RestoreJobs {
 	return resources.RestoreJobs{Builder: r.builder(o), Restore: o.restore, DeadlineSeconds: int64(r.Limits.JobTimeout.Seconds())}
 }
@@ -95,12 +95,12 @@ func (r *Reconciler) builder(o *observation) resources.Builder {
 		WithArchitectures(resources.JobArchitectures(o.cluster, r.Architectures))
 }
 
-// image returns the image of the cluster's members, which Jobs use too.
+// memberImage returns the image of the cluster's members, which Jobs use too.
 func (r *Reconciler) image(c *v1alpha1.MetaStoreCluster) string {
 	return cluster.Image(c, r.ServerImage)
 }
 
-// jobImage returns the image for a task's Job, which is normally the members' image.
+// jobImage returns the image for a Job of the given kind, which is normally the members' image.
 //
 // The check of a new cluster for writes uses the operator's default image, because the first release's
 // command would delete those writes. A keyspace is also loaded with the default image, because its namespace
@@ -161,8 +161,8 @@ func (r *Reconciler) startJob(ctx context.Context, o *observation, task restore.
 	return r.Client.Create(ctx, job, client.FieldOwner(resources.FieldManager))
 }
 
-// rejectedForSmallRequests reports whether admission control has rejected the Job's pod, possibly because its
-// resource requests are too small. An exceeded quota does not count, because a larger pod would not fit
+// podRejectedForLowResources reports whether admission control has rejected the Job's pod, possibly because
+// its resource requests are too small. An exceeded quota does not count, because a larger pod would not fit
 // either. Neither does a webhook that did not respond.
 func (r *Reconciler) rejectedForSmallRequests(ctx context.Context, o *observation, job string) (bool, error) {
 	why, err := kube.PodRejection(ctx, r.Live, o.restore.Namespace, "Job", job, "its pod", func(string) bool { return true })
@@ -170,8 +170,8 @@ func (r *Reconciler) rejectedForSmallRequests(ctx context.Context, o *observatio
 	return refused && !strings.Contains(why, "exceeded quota"), err
 }
 
-// checkNoMemberRuns returns kube.ErrStaleObservation while any member pod exists. The cluster's reconciler has reported
-// that the members have stopped, but it reads pods from a cache.
+// checkNoMemberPodExists returns kube.ErrStaleObservation while any member pod exists. The cluster's
+// reconciler has reported that the members have stopped, but it reads pods from a cache.
 func (r *Reconciler) checkNoMemberRuns(ctx context.Context, o *observation) error {
 	list := &corev1.PodList{}
 	err := r.Live.List(ctx, list, client.InNamespace(o.restore.Namespace), client.MatchingLabels(resources.SelectorLabels(o.restore.Spec.ClusterName)))
@@ -193,7 +193,7 @@ func preRestoreBackupName(r *v1alpha1.MetaStoreRestore) string {
 	return fmt.Sprintf("%s-before-%.8s", r.Name, r.UID)
 }
 
-// preRestoreBackup builds the backup that is taken before the restore. It has no owner, because it must
+// newPreRestoreBackup builds the backup that is taken before the restore. It has no owner, because it must
 // outlive the restore, and uses the same encryption as the backup that is restored.
 func preRestoreBackup(o *observation) *v1alpha1.MetaStoreBackup {
 	r := o.restore
@@ -206,7 +206,7 @@ func preRestoreBackup(o *observation) *v1alpha1.MetaStoreBackup {
 	}
 }
 
-// initialMarker returns the first marker that the restore writes.
+// initialProgressMarker returns the first ProgressMarker that the restore writes to the first member's PVC.
 func (o *observation) initialMarker(d restore.Decision) restore.Marker {
 	m := restore.Marker{
 		Restore: o.restore.Name, UID: string(o.restore.UID), Bump: d.Bump, PinnableImage: o.pinnableImage,
@@ -259,8 +259,8 @@ func (r *Reconciler) markServed(ctx context.Context, o *observation) error {
 	return r.patch(ctx, o.seedPVC, patch)
 }
 
-// removeMarker removes the marker, so that the cluster resumes with the restored data, or with its previous
-// data after a rollback.
+// removeProgressMarker removes the marker, so that the cluster resumes with the restored data, or with its
+// previous data after a rollback.
 func (r *Reconciler) removeMarker(ctx context.Context, o *observation) error {
 	annotations := map[string]any{plan.AnnotationRestore: nil}
 	if o.state.Marker.Undo == nil {
@@ -272,7 +272,7 @@ func (r *Reconciler) removeMarker(ctx context.Context, o *observation) error {
 	}})
 }
 
-// patch patches the observed object, and never a newer object with the same name.
+// patchObservedObject patches the observed object, and never a newer object with the same name.
 func (r *Reconciler) patch(ctx context.Context, object client.Object, patch map[string]any) error {
 	if err := kube.PatchObserved(ctx, r.Client, object, patch); err != nil {
 		return fmt.Errorf("patch %s: %w", object.GetName(), err)

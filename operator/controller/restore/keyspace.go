@@ -19,7 +19,7 @@ import (
 // annotationKeyspaceUID records the UID of the MetaStoreKeyspace that a Job was created for.
 const annotationKeyspaceUID = "metastore.io/keyspace-uid"
 
-// restorableReasons are the Ready=False reasons with which a keyspace can still be restored.
+// restorableKeyspaceReasons are the Ready=False reasons with which a keyspace can still be restored.
 var restorableReasons = []string{v1alpha1.ReasonAwaitingRestore, v1alpha1.ReasonKeyspaceFull, v1alpha1.ReasonKeyspaceCorrupt}
 
 // observeKeyspace reads the target MetaStoreKeyspace and its Secret, in mode Keyspace.
@@ -62,8 +62,8 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observation) (err e
 	return err
 }
 
-// keyspaceCluster returns the cluster that hosts the keyspace. Jobs inherit the members' pod settings only
-// within the same namespace, so a cluster in another namespace is replaced by an empty one.
+// getClusterHostingKeyspace returns the cluster that hosts the keyspace. Jobs inherit the members' pod
+// settings only within the same namespace, so a cluster in another namespace is replaced by an empty one.
 func (r *Reconciler) keyspaceCluster(ctx context.Context, o *observation) (*v1alpha1.MetaStoreCluster, error) {
 	key := cluster.KeyOf(o.keyspace)
 	if key.Namespace == o.restore.Namespace {
@@ -72,8 +72,8 @@ func (r *Reconciler) keyspaceCluster(ctx context.Context, o *observation) (*v1al
 	return &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: o.restore.Namespace, Name: key.Name}}, nil
 }
 
-// sourceKeyspace returns which keyspace of the backup to restore. A cluster backup contains several, and a
-// tenant must not receive another tenant's data.
+// sourceKeyspaceName returns which keyspace of the backup to restore. A cluster backup contains several, and
+// a tenant must not receive another tenant's data.
 func sourceKeyspace(o *observation, b *v1alpha1.MetaStoreBackupSpec) string {
 	if name := o.restore.Spec.SourceKeyspace; name != "" || b.ClusterRef.Name == "" {
 		return name

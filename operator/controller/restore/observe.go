@@ -22,15 +22,15 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// observation holds a restore and everything that it depends on, as read at the start of a reconcile.
+// observedRestore holds a restore and everything that it depends on, as read at the start of a reconcile.
 type observation struct {
 	restore *v1alpha1.MetaStoreRestore
-	// cluster and seedPVC, the first member's PVC, are nil if they do not exist.
+	// cluster and firstMemberPVC are nil if they do not exist.
 	cluster *v1alpha1.MetaStoreCluster
 	seedPVC *corev1.PersistentVolumeClaim
-	// memberConfig is the members' ConfigMap, or nil if it does not exist.
+	// memberConfigMap is the members' ConfigMap, or nil if it does not exist.
 	memberConfig *corev1.ConfigMap
-	// pvcs are the PVCs of all members.
+	// memberPVCs are the PVCs of all members.
 	pvcs     []*corev1.PersistentVolumeClaim
 	source   resources.Source
 	jobs     map[restore.Task]*batchv1.Job
@@ -38,18 +38,18 @@ type observation struct {
 	// recoveryPoint is the point that was selected from a change archive. It is nil before the verification,
 	// and for other sources.
 	recoveryPoint *v1alpha1.Moment
-	// archivedUntil is the end of the recovery window according to the source schedule. It is nil unless the
-	// latest point is restored.
+	// recoveryWindowEnd is the end of the recovery window according to the source schedule. It is nil unless
+	// the latest point is restored.
 	archivedUntil *metav1.Time
-	// pinnableImage is the value for Marker.PinnableImage.
+	// timeWithRevisionImage is the value for Marker.PinnableImage.
 	pinnableImage string
-	// keyspace and its secret are set in mode Keyspace, if they exist.
+	// keyspace and keyspaceSecret are set in mode Keyspace, if they exist.
 	keyspace *v1alpha1.MetaStoreKeyspace
 	secret   *corev1.Secret
 	state    restore.State
 }
 
-// tasksForMode returns the tasks that a restore mode can run.
+// jobKindsForMode returns the kinds of Jobs that a restore mode can run.
 func tasksForMode(mode v1alpha1.RestoreMode) []restore.Task {
 	if mode == v1alpha1.RestoreKeyspace {
 		return []restore.Task{restore.Load}
@@ -188,7 +188,7 @@ func (r *Reconciler) observeSeedPVC(ctx context.Context, o *observation) (err er
 	return nil
 }
 
-// observeSeed determines when the restored member could start, and whether it has served.
+// observeFirstMemberPod determines when the restored member could start, and whether it has served.
 func (r *Reconciler) observeSeed(ctx context.Context, o *observation) error {
 	if o.cluster == nil || o.state.Marker.Phase != plan.RestoreStarting {
 		return nil
@@ -214,8 +214,8 @@ func sandboxReadyTime(pod *corev1.Pod) time.Time {
 	return pod.Status.StartTime.Time
 }
 
-// hasServed reports whether a pod is or was ready. A pod starts as unready, so a later transition to unready
-// implies that it was ready in between.
+// podWasEverReady reports whether a pod is or was ready. A pod starts as unready, so a later transition to
+// unready implies that it was ready in between.
 func hasServed(pod *corev1.Pod) bool {
 	c := kube.PodCondition(pod, corev1.PodReady)
 	if c == nil || pod.Status.StartTime == nil {
@@ -224,7 +224,7 @@ func hasServed(pod *corev1.Pod) bool {
 	return c.Status == corev1.ConditionTrue || c.LastTransitionTime.After(pod.Status.StartTime.Add(initialStatusDelay))
 }
 
-// initialStatusDelay is the time within which the kubelet reports a new pod's first conditions.
+// kubeletInitialStatusDelay is the time within which the kubelet reports a new pod's first conditions.
 const initialStatusDelay = 5 * time.Second
 
 func (r *Reconciler) observeBackup(ctx context.Context, o *observation) error {
@@ -269,8 +269,8 @@ func (r *Reconciler) observeJobs(ctx context.Context, o *observation) error {
 	return nil
 }
 
-// jobState returns the state of a task's Job. The Job is done only when its pods have terminated, because a
-// failing Job may have a pod that is still writing.
+// observeJobState returns the state of a restore Job. The Job is done only when its pods have terminated,
+// because a failing Job may have a pod that is still writing.
 func (r *Reconciler) jobState(ctx context.Context, o *observation, task restore.Task, job *batchv1.Job) (restore.Job, error) {
 	f := restore.Job{Terminating: job.DeletionTimestamp != nil}
 	observed, err := kube.JobState(ctx, r.Live, r.Live, job)
@@ -309,7 +309,7 @@ func (r *Reconciler) jobState(ctx context.Context, o *observation, task restore.
 	if f.Failure == nil {
 		f.Message = result.Message
 	}
-	if f.Failure == nil && result.Until != nil { // RestoreVolume is observed after Verify, so its result wins
+	if f.Failure == nil && result.Until != nil { // RestoreVolumeJob is observed after VerifyBackupJob, so its result wins
 		o.recoveryPoint = result.Until
 	}
 	if task == restore.Verify && result.Pinnable {

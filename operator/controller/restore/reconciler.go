@@ -44,20 +44,20 @@ type Reconciler struct {
 	// Client writes to the API server. Its cached reads are used only to find out whether there is work to
 	// do.
 	Client client.Client
-	// Live reads directly from the API server. Restores are destructive and rare, so all decisions use live
-	// reads.
+	// APIReader reads directly from the API server. Restores are destructive and rare, so all decisions use
+	// live reads.
 	Live client.Reader
-	// Events receives one event per action.
+	// EventRecorder receives one event per action.
 	Events events.EventRecorder
-	// HighestKeyspaceRevision queries the members of a cluster for the highest revision of any keyspace.
+	// QueryHighestKeyspaceRevision queries the members of a cluster for the highest revision of any keyspace.
 	HighestKeyspaceRevision func(context.Context, *v1alpha1.MetaStoreCluster) (int64, error)
-	// Connect returns the endpoints and credentials for a cluster's members. Records returns a client for
-	// their restore records.
+	// ResolveMemberConnection returns the endpoints and credentials for a cluster's members.
+	// NewRestoreRecordsClient returns a client for their restore records.
 	Connect func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.Connection, error)
 	Records func(member.Credentials) member.RestoreRecords
-	// ServerImage is the image for Jobs if the cluster specifies none.
+	// DefaultServerImage is the image for Jobs if the cluster specifies none.
 	ServerImage string
-	// Architectures are the node architectures that ServerImage supports; see
+	// ImageArchitectures are the node architectures that DefaultServerImage supports; see
 	// resources.Architectures.
 	Architectures []string
 	// UIDPolicy determines who assigns the user and group IDs of pods.
@@ -66,7 +66,7 @@ type Reconciler struct {
 	Requeue   kube.RequeueIntervals
 	// Now returns the current time. Tests replace it.
 	Now func() time.Time
-	// Concurrency is the maximum number of concurrent reconciles.
+	// MaxConcurrentReconciles is the maximum number of concurrent reconciles.
 	Concurrency int
 }
 

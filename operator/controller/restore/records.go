@@ -25,11 +25,11 @@ import (
 // Clusters without keyspaces get no records, because their only client may expect to own all keys. They need
 // none: the revision bump of an in-place restore makes a repetition fail with RevisionBehind.
 
-// recordInterval is how often the record of a finished restore is checked. An in-place restore of the
-// cluster may have removed it.
+// restoreRecordCheckInterval is how often the record of a finished restore is checked. An in-place restore of
+// the cluster may have removed it.
 const recordInterval = time.Hour
 
-// recordKeyspace returns the keyspace name under which a restore is recorded.
+// keyspaceNameForRestoreRecord returns the keyspace name under which a restore is recorded.
 func recordKeyspace(r *v1alpha1.MetaStoreRestore) string {
 	if r.Spec.Mode == v1alpha1.RestoreKeyspace {
 		return resources.KeyspaceName(r.Namespace, r.Spec.KeyspaceName)
@@ -37,7 +37,7 @@ func recordKeyspace(r *v1alpha1.MetaStoreRestore) string {
 	return "default"
 }
 
-// isRecorded reports whether a cluster's data contains a record of the restore.
+// clusterHasRestoreRecord reports whether a cluster's data contains a record of the restore.
 func (r *Reconciler) isRecorded(ctx context.Context, c *v1alpha1.MetaStoreCluster, object *v1alpha1.MetaStoreRestore) (bool, error) {
 	conn, err := r.Connect(ctx, c)
 	if err != nil {
@@ -46,7 +46,7 @@ func (r *Reconciler) isRecorded(ctx context.Context, c *v1alpha1.MetaStoreCluste
 	return r.Records(conn.Credentials).HasRestore(ctx, conn.Endpoints, recordKeyspace(object), cluster.RestoreRequest(object))
 }
 
-// observeKeyspaceRecord looks for the record of a keyspace restore that is about to start. The restore
+// observeKeyspaceRestoreRecord looks for the record of a keyspace restore that is about to start. The restore
 // waits while the members do not respond.
 func (r *Reconciler) observeKeyspaceRecord(ctx context.Context, o *observation) error {
 	w, k := &o.state, o.state.Keyspace
@@ -64,8 +64,8 @@ func (r *Reconciler) observeKeyspaceRecord(ctx context.Context, o *observation) 
 	return nil
 }
 
-// ensureRecord records a finished restore, and schedules the next check. This also covers restores that
-// finished under an older operator, which wrote no records.
+// ensureRestoreRecord records a finished restore, and schedules the next check. This also covers restores
+// that finished under an older operator, which wrote no records.
 func (r *Reconciler) ensureRecord(ctx context.Context, object *v1alpha1.MetaStoreRestore) (ctrl.Result, error) {
 	if !hasRecord(object) {
 		return ctrl.Result{}, nil
@@ -95,9 +95,9 @@ func (r *Reconciler) ensureRecord(ctx context.Context, object *v1alpha1.MetaStor
 	return ctrl.Result{RequeueAfter: recordInterval}, nil
 }
 
-// recordBeforeCompletion records a restore that is about to be reported as complete, so that a backup taken
-// right after it contains the record. A failure does not delay the completion, because the data are restored
-// and ensureRecord retries.
+// recordRestoreBeforeCompletion records a restore that is about to be reported as complete, so that a backup
+// taken right after it contains the record. A failure does not delay the completion, because the data are
+// restored and ensureRestoreRecord retries.
 func (r *Reconciler) recordBeforeCompletion(ctx context.Context, object *v1alpha1.MetaStoreRestore) {
 	c, err := r.restoredCluster(ctx, object)
 	if c != nil {
@@ -116,13 +116,13 @@ func (r *Reconciler) writeRecord(ctx context.Context, c *v1alpha1.MetaStoreClust
 	return r.Records(conn.Credentials).RecordRestore(ctx, conn.Endpoints, recordKeyspace(object), cluster.RestoreRequest(object))
 }
 
-// hasRecord reports whether restores of this mode are recorded.
+// modeUsesRestoreRecord reports whether restores of this mode are recorded.
 func hasRecord(r *v1alpha1.MetaStoreRestore) bool {
 	return r.Spec.Mode == v1alpha1.RestoreKeyspace || r.Spec.Mode == v1alpha1.RestoreInPlace
 }
 
-// restoredCluster returns the cluster of a restore if it has keyspaces, or nil. The cluster comes from the
-// cache, because all its finished restores poll it while it is unavailable.
+// getTargetClusterWithKeyspaces returns the cluster of a restore if it has keyspaces, or nil. The cluster
+// comes from the cache, because all its finished restores poll it while it is unavailable.
 func (r *Reconciler) restoredCluster(ctx context.Context, object *v1alpha1.MetaStoreRestore) (*v1alpha1.MetaStoreCluster, error) {
 	key := client.ObjectKey{Namespace: object.Namespace, Name: object.Spec.ClusterName}
 	if object.Spec.Mode == v1alpha1.RestoreKeyspace {
@@ -139,7 +139,7 @@ func (r *Reconciler) restoredCluster(ctx context.Context, object *v1alpha1.MetaS
 	return c, nil
 }
 
-// isListedOnPVCs reports whether a cluster's PVCs list a restore as applied.
+// isRestoreListedOnPVCs reports whether a cluster's PVCs list a restore as applied.
 func isListedOnPVCs(r *v1alpha1.MetaStoreRestore, pvcs []*corev1.PersistentVolumeClaim) bool {
 	if r.Spec.Mode == v1alpha1.RestoreKeyspace {
 		return cluster.KeyspaceRestored(r, pvcs)

@@ -18,7 +18,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// observeSource resolves the artifact to restore, and checks that everything needed to read it exists.
+// observeBackupSource resolves the artifact to restore, and checks that everything needed to read it exists.
 func (r *Reconciler) observeSource(ctx context.Context, o *observation) error {
 	s := &o.restore.Spec
 	if s.Source == nil {
@@ -90,11 +90,13 @@ func (r *Reconciler) resolveScheduleRef(ctx context.Context, o *observation, nam
 	return nil
 }
 
-// annotationArchivedUntil records observation.archivedUntil on a Verify Job when the Job is created.
+// annotationRecoveryWindowEnd records observedRestore.recoveryWindowEnd on a verification Job when the Job is
+// created.
 const annotationArchivedUntil = "metastore.io/archived-until"
 
-// checkLatest rejects a "latest" recovery point that is older than what the archiver has already stored. An
-// image that is older than the archiver's may see only the part of the archive that uses an earlier format.
+// checkLatestRecoveryPoint rejects a "latest" recovery point that is older than what the archiver has already
+// stored. An image that is older than the archiver's may see only the part of the archive that uses an
+// earlier format.
 func checkLatest(job *batchv1.Job, found *v1alpha1.Moment) *restore.Failure {
 	stored, err := time.Parse(time.RFC3339, job.Annotations[annotationArchivedUntil])
 	if err != nil || !found.Time.Time.Before(stored) {
@@ -106,7 +108,7 @@ func checkLatest(job *batchv1.Job, found *v1alpha1.Moment) *restore.Failure {
 		stored.Format(time.RFC3339), job.Annotations[annotationImage], found.Time.UTC().Format(time.RFC3339Nano))}
 }
 
-// setSource selects an artifact that was stored with the settings in spec as the source.
+// setBackupSource selects an artifact that was stored with the settings in spec as the source.
 func (o *observation) setSource(artifact string, spec *v1alpha1.MetaStoreBackupSpec) {
 	o.source.Destination, o.source.Name = spec.Destination, artifact
 	o.source.Encryption = cmp.Or(o.source.Encryption, spec.Encryption)
@@ -115,9 +117,9 @@ func (o *observation) setSource(artifact string, spec *v1alpha1.MetaStoreBackupS
 	}
 }
 
-// verifiedSource pins the source to the point that was verified, for a Job with the given image. While the
-// archive grows, "latest", a time and a revision can all resolve to a later point. Older images reject a time
-// together with a revision, so they get only the revision.
+// sourceAtVerifiedPoint pins the source to the point that was verified, for a Job with the given image. While
+// the archive grows, "latest", a time and a revision can all resolve to a later point. Older images reject a
+// time together with a revision, so they get only the revision.
 func (o *observation) verifiedSource(image string) resources.Source {
 	s := o.source
 	if s.Until != nil && o.recoveryPoint != nil && (s.Until.Revision == nil || o.state.Marker.PinnableImage == image) {
@@ -127,8 +129,8 @@ func (o *observation) verifiedSource(image string) resources.Source {
 	return s
 }
 
-// checkInputs checks that the PVC and the Secrets that a Job needs exist. Otherwise its pod would stay
-// pending, with the cause visible only in the pod's events.
+// checkJobInputsExist checks that the PVC and the Secrets that a Job needs exist. Otherwise its pod would
+// stay pending, with the cause visible only in the pod's events.
 func (r *Reconciler) checkInputs(ctx context.Context, o *observation) error {
 	if p := o.source.Destination.PVC; p != nil {
 		pvc, err := kube.Fetch(ctx, r.Live, o.restore, p.ClaimName, &corev1.PersistentVolumeClaim{})

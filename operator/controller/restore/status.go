@@ -57,7 +57,8 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observation, d restore
 	return nil
 }
 
-// advanceSteps appends the named step and completes the previous one, unless the step is already listed.
+// advanceStatusSteps appends the named step and completes the previous one, unless the step is already
+// listed.
 func advanceSteps(steps []v1alpha1.RestoreStep, name v1alpha1.RestoreStepName, now metav1.Time) []v1alpha1.RestoreStep {
 	for i := range steps {
 		if steps[i].Name == name {
@@ -100,7 +101,7 @@ func (o *observation) setConditions(s *v1alpha1.MetaStoreRestoreStatus, d restor
 	}
 }
 
-// notify emits an event when a restore completes, and a Warning event when it becomes stalled.
+// emitStatusEvents emits an event when a restore completes, and a Warning event when it becomes stalled.
 func (r *Reconciler) notify(o *observation, updated *v1alpha1.MetaStoreRestore) {
 	ready := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionReady)
 	before, after := meta.FindStatusCondition(o.restore.Status.Conditions, v1alpha1.ConditionStalled), meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionStalled)

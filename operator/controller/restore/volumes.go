@@ -15,9 +15,9 @@ import (
 	"metastore.io/metastore/operator/plan/restore"
 )
 
-// checkSharedNode checks, before the members are stopped, that some node can mount both the source volume and
-// the first member's volume, which may be local disks of different nodes. A namespace-scoped operator cannot
-// read PersistentVolumes and nodes, and skips the check.
+// checkVolumesShareNode checks, before the members are stopped, that some node can mount both the source
+// volume and the first member's volume, which may be local disks of different nodes. A namespace-scoped
+// operator cannot read PersistentVolumes and nodes, and skips the check.
 func (r *Reconciler) checkSharedNode(ctx context.Context, o *observation, source *corev1.PersistentVolumeClaim) error {
 	if o.seedPVC == nil || o.state.Marker != nil || o.state.Finished {
 		return nil

@@ -16,8 +16,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// archiveReport is the result of reconciling the archiver. The zero value means that the schedule has no
-// change archive.
+// archiveStatusReport is the result of reconciling the archiver. The zero value means that the schedule has
+// no change archive.
 type archiveReport struct {
 	status *v1alpha1.ChangesStatus
 	health backup.ArchiveHealth
@@ -25,8 +25,8 @@ type archiveReport struct {
 	requeueAfter time.Duration
 }
 
-// newArchiveReport builds the report. progress is nil if the archiver has not responded. The status then
-// keeps its previous values, unless the archive's location has changed.
+// newArchiveStatusReport builds the report. progress is nil if the archiver has not responded. The status
+// then keeps its previous values, unless the archive's location has changed.
 func newArchiveReport(s *v1alpha1.MetaStoreBackupSchedule, v backup.ArchiveHealth, progress *backup.ArchiverProgress) archiveReport {
 	if v.State == backup.ArchiveOff {
 		return archiveReport{}
@@ -41,7 +41,7 @@ func newArchiveReport(s *v1alpha1.MetaStoreBackupSchedule, v backup.ArchiveHealt
 	return archiveReport{status: &status, health: v}
 }
 
-// writeTo sets status.changes and the ChangesCurrent condition.
+// writeToScheduleStatus sets status.changes and the ChangesCurrent condition.
 func (c archiveReport) writeTo(s *v1alpha1.MetaStoreBackupSchedule, now time.Time) {
 	s.Status.Changes = c.status.DeepCopy()
 	condition := kube.False(c.health.Reason, c.health.Message)

@@ -21,9 +21,10 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// archiver is the observed state of a schedule's archiver.
+// observedArchiver is the observed state of a schedule's archiver.
 type archiver struct {
-	// live is the existing Deployment, or nil. desired is nil while its inputs are missing.
+	// liveDeployment is the existing Deployment, or nil. desiredDeployment is nil while its inputs are
+	// missing.
 	live, desired *appsv1.Deployment
 	state         backup.ArchiverState
 }
@@ -109,8 +110,9 @@ func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreB
 	return a, err
 }
 
-// belongsTo reports whether a Deployment is the archiver of a schedule. The Deployment has no owner if it was
-// orphaned by a previous schedule with this name, or restored from a backup of Kubernetes objects.
+// deploymentBelongsToSchedule reports whether a Deployment is the archiver of a schedule. The Deployment has
+// no owner if it was orphaned by a previous schedule with this name, or restored from a backup of Kubernetes
+// objects.
 func belongsTo(d *appsv1.Deployment, s *v1alpha1.MetaStoreBackupSchedule) bool {
 	if metav1.GetControllerOf(d) != nil {
 		return metav1.IsControlledBy(d, s)
@@ -118,7 +120,7 @@ func belongsTo(d *appsv1.Deployment, s *v1alpha1.MetaStoreBackupSchedule) bool {
 	return d.Labels[kube.LabelComponent] == resources.ComponentArchiver && d.Labels[v1alpha1.LabelSchedule] == s.Name
 }
 
-// observeInputs resolves everything that the archiver needs, and builds the desired Deployment.
+// observeArchiverInputs resolves everything that the archiver needs, and builds the desired Deployment.
 func (r *Reconciler) observeInputs(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *archiver) (err error) {
 	w, spec := &a.state, &s.Spec.Template.Spec
 	search := inputs.Query{Cached: r.Client, Live: r.Live, Owner: s, Spec: spec, Path: "spec.template.spec", LongRunning: true}
@@ -154,11 +156,11 @@ func (r *Reconciler) observeInputs(ctx context.Context, s *v1alpha1.MetaStoreBac
 	return nil
 }
 
-// stopReasons are the blockers that also stop a running archiver. Its pod would otherwise block the deletion
-// of a PVC forever.
+// archiverStopReasons are the blockers that also stop a running archiver. Its pod would otherwise block the
+// deletion of a PVC forever.
 var stopReasons = []string{"ClusterMissing", "KeyspaceMissing", "ClaimDeleting"}
 
-// sourceCluster returns the key of the cluster whose changes a schedule archives. k is nil unless the
+// sourceClusterKey returns the key of the cluster whose changes a schedule archives. k is nil unless the
 // schedule backs up a keyspace.
 func sourceCluster(s *v1alpha1.MetaStoreBackupSchedule, k *v1alpha1.MetaStoreKeyspace) client.ObjectKey {
 	if k == nil {
@@ -167,8 +169,8 @@ func sourceCluster(s *v1alpha1.MetaStoreBackupSchedule, k *v1alpha1.MetaStoreKey
 	return client.ObjectKey{Namespace: cmp.Or(k.Spec.ClusterRef.Namespace, k.Namespace), Name: k.Spec.ClusterRef.Name}
 }
 
-// isHibernated reports whether the source cluster is hibernated. For a keyspace, the cluster is checked only
-// if the keyspace is not ready. A cluster that cannot be read counts as not hibernated.
+// isSourceClusterHibernated reports whether the source cluster is hibernated. For a keyspace, the cluster is
+// checked only if the keyspace is not ready. A cluster that cannot be read counts as not hibernated.
 func (r *Reconciler) isHibernated(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, c *v1alpha1.MetaStoreCluster, found inputs.Result) bool {
 	if k := found.Keyspace; k != nil && found.Blocker != nil {
 		c = &v1alpha1.MetaStoreCluster{}
@@ -179,7 +181,7 @@ func (r *Reconciler) isHibernated(ctx context.Context, s *v1alpha1.MetaStoreBack
 	return c != nil && c.Spec.Hibernated
 }
 
-// volumeRestoreInProgress returns the name of an in-place restore that is writing the volume of the cluster's
+// activeVolumeRestoreName returns the name of an in-place restore that is writing the volume of the cluster's
 // first member, or "" if there is none.
 func (r *Reconciler) volumeRestoreInProgress(ctx context.Context, c client.ObjectKey) (string, error) {
 	list := &v1alpha1.MetaStoreRestoreList{}

@@ -20,21 +20,21 @@ import (
 )
 
 const (
-	// statusTimeout is how long an archiver may take to respond.
+	// archiverStatusTimeout is how long an archiver may take to respond.
 	statusTimeout = 2 * time.Second
-	// maxStatusBytes limits the size of an archiver's response.
+	// maxArchiverResponseBytes limits the size of an archiver's response.
 	maxStatusBytes = 64 << 10
 )
 
-// archiverClient is the HTTP client for all archivers. It uses no proxy and follows no redirects, so that it
-// reaches only the given pod.
+// archiverHTTPClient is the HTTP client for all archivers. It uses no proxy and follows no redirects, so that
+// it reaches only the given pod.
 var archiverClient = &http.Client{
 	Timeout:       statusTimeout,
 	Transport:     &http.Transport{DisableKeepAlives: true},
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }
 
-// observeProgress queries the archiver's progress, or determines why the archiver cannot respond.
+// observeArchiverProgress queries the archiver's progress, or determines why the archiver cannot respond.
 func (r *Reconciler) observeProgress(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *archiver) error {
 	w := &a.state
 	pod, err := r.archiverPod(ctx, s)
@@ -64,7 +64,7 @@ func (r *Reconciler) observeProgress(ctx context.Context, s *v1alpha1.MetaStoreB
 	return nil
 }
 
-// archiverPod returns the newest pod that writes the schedule's current archive, or nil.
+// findArchiverPod returns the newest pod that writes the schedule's current archive, or nil.
 func (r *Reconciler) archiverPod(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule) (newest *corev1.Pod, err error) {
 	list := &corev1.PodList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(s.Namespace), client.MatchingLabels(resources.ArchiverLabels(s.Name))); err != nil {
@@ -81,7 +81,7 @@ func (r *Reconciler) archiverPod(ctx context.Context, s *v1alpha1.MetaStoreBacku
 	return newest, nil
 }
 
-// podRejection returns why the API server rejects a Deployment's pod, or nil if it does not.
+// podRejectionBlocker returns why the API server rejects a Deployment's pod, or nil if it does not.
 func podRejection(d *appsv1.Deployment) *backup.Blocker {
 	for _, c := range d.Status.Conditions {
 		if c.Type == appsv1.DeploymentReplicaFailure && c.Status == corev1.ConditionTrue {

@@ -3,7 +3,7 @@
 // it also runs the archiver, the pod that writes the change archive, and reports its progress.
 //
 // Package controller exports the Reconciler to the operator's main package. Package cluster calls
-// BackupCurrent to report whether a cluster's backups are up to date.
+// ComputeBackupCurrentCondition to report whether a cluster's backups are up to date.
 package schedule
 
 import (
@@ -38,23 +38,24 @@ import (
 // Reconciler reconciles MetaStoreBackupSchedules. All exported fields must be set before SetupWithManager,
 // and must not change afterwards.
 type Reconciler struct {
-	// Client reads from the cache and writes to the API server. Live reads directly from the API server.
+	// Client reads from the cache and writes to the API server. APIReader reads directly from the API server.
 	Client client.Client
 	Live   client.Reader
 	Events events.EventRecorder
-	// ServerImage is the image for archivers if the cluster's image is unknown.
+	// DefaultServerImage is the image for archivers if the cluster's image is unknown.
 	ServerImage string
-	// Architectures are the node architectures that ServerImage supports; see
+	// ImageArchitectures are the node architectures that DefaultServerImage supports; see
 	// resources.Architectures.
 	Architectures []string
 	// UIDPolicy determines who assigns the user and group IDs of pods.
 	UIDPolicy resources.UIDPolicy
-	// QueryArchiver gets the progress of the archiver at HOST:PORT. If it is nil, an HTTP request is used.
+	// QueryArchiverProgress gets the progress of the archiver at HOST:PORT. If it is nil, an HTTP request is
+	// used.
 	QueryArchiver func(ctx context.Context, address string) (backup.ArchiverProgress, error)
 	Requeue       kube.RequeueIntervals
 	// Now returns the current time. Tests replace it.
 	Now func() time.Time
-	// Concurrency is the maximum number of concurrent reconciles.
+	// MaxConcurrentReconciles is the maximum number of concurrent reconciles.
 	Concurrency int
 
 	applyBackoff kube.ApplyBackoff
@@ -123,8 +124,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	return ctrl.Result{RequeueAfter: min(cmp.Or(changes.requeueAfter, time.Hour), max(r.Requeue.AfterStep, d.RequeueAt.Sub(w.Now)))}, nil
 }
 
-// decide plans the next step from the cached backups. If there is a step, it plans again with a live read,
-// because the cache may lack the newest backup.
+// planNextStep plans the next step from the cached backups. If there is a step, it plans again with a live
+// read, because the cache may lack the newest backup.
 func (r *Reconciler) decide(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, w *backup.ScheduleState) (backup.ScheduleDecision, error) {
 	var d backup.ScheduleDecision
 	for _, reader := range []client.Reader{r.Client, r.Live} {

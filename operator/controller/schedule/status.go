@@ -20,9 +20,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// BackupCurrent computes the BackupCurrent condition from a schedule and the backups in its namespace.
-// applicable is false if the schedule does not expect a backup yet. It returns an error if the schedule is
-// invalid.
+// ComputeBackupCurrentCondition computes the ComputeBackupCurrentCondition condition from a schedule and the
+// backups in its namespace. applicable is false if the schedule does not expect a backup yet. It returns an
+// error if the schedule is invalid.
 func BackupCurrent(s *v1alpha1.MetaStoreBackupSchedule, backups []v1alpha1.MetaStoreBackup, now time.Time) (c metav1.Condition, applicable bool, err error) {
 	w, err := newScheduleState(s, now)
 	if err != nil {
@@ -90,7 +90,7 @@ func backupsCreatedBy(s *v1alpha1.MetaStoreBackupSchedule, all []v1alpha1.MetaSt
 	return out
 }
 
-// reportInvalid writes the status of a schedule whose spec is invalid.
+// reportInvalidSpec writes the status of a schedule whose spec is invalid.
 func (r *Reconciler) reportInvalid(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, changes archiveReport, invalid error) error {
 	updated := s.DeepCopy()
 	changes.writeTo(updated, r.Now())
@@ -153,9 +153,9 @@ func (r *Reconciler) updateStatus(ctx context.Context, s *v1alpha1.MetaStoreBack
 	return r.patchStatus(ctx, s, updated, changes)
 }
 
-// recordLastSuccess records the newest complete backup in the status, where it remains after the backup is
-// deleted. A time in the future comes from a wrong clock, and is discarded because it would hide all later
-// backups.
+// recordLastSuccessfulBackup records the newest complete backup in the status, where it remains after the
+// backup is deleted. A time in the future comes from a wrong clock, and is discarded because it would hide
+// all later backups.
 func (r *Reconciler) recordLastSuccess(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, status *v1alpha1.MetaStoreBackupScheduleStatus, now time.Time) error {
 	list := &v1alpha1.MetaStoreBackupList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(s.Namespace), client.MatchingLabels{v1alpha1.LabelSchedule: s.Name}); err != nil {

@@ -21,8 +21,8 @@ const (
 
 // ArchiverProgress is the status response of an archiver, the pod that writes a schedule's change archive.
 type ArchiverProgress struct {
-	// From and Until are the start and the end of the recovery window. Each is zero if there is no such point
-	// yet.
+	// WindowStart and WindowEnd are the start and the end of the recovery window. Each is zero if there is no
+	// such point yet.
 	From     time.Time `json:"from"`
 	Until    time.Time `json:"until"`
 	Revision int64     `json:"revision"`
@@ -30,12 +30,12 @@ type ArchiverProgress struct {
 	LastGap  time.Time `json:"lastGap"`
 	// HasBaseSnapshot is false while the base snapshot that new changes depend on is being written.
 	HasBaseSnapshot bool `json:"whole"`
-	// Reason and Message describe the current failure. They are empty if there is none.
+	// FailureReason and FailureMessage describe the current failure. They are empty if there is none.
 	Reason  string `json:"reason"`
 	Message string `json:"message"`
 }
 
-// ParseProgress decodes the status response of an archiver.
+// ParseArchiverProgress decodes the status response of an archiver.
 func ParseProgress(body []byte) (ArchiverProgress, error) {
 	var p ArchiverProgress
 	if err := json.Unmarshal(body, &p); err != nil {
@@ -50,29 +50,29 @@ func ParseProgress(body []byte) (ArchiverProgress, error) {
 // ArchiverState is the observed state from which NextForArchiver decides.
 type ArchiverState struct {
 	Now time.Time
-	// Enabled is true if the schedule has spec.changes.
+	// ArchivingEnabled is true if the schedule has spec.changes.
 	Enabled, Suspended bool
-	// InStatus is true if the schedule's status already names the archive.
+	// ArchiveListedInStatus is true if the schedule's status already names the archive.
 	InStatus bool
-	// Hibernated is true if the cluster is hibernated.
+	// ClusterHibernated is true if the cluster is hibernated.
 	Hibernated bool
-	// RestoreInProgress names a restore that has stopped the members, and may need to mount the archiver's
+	// ActiveRestoreName names a restore that has stopped the members, and may need to mount the archiver's
 	// PVC on the first member's node. It is empty if there is none.
 	RestoreInProgress string
-	// Blocker, if not nil, is why the archiver cannot be started or updated now. MustStop is true if a
-	// running archiver has to stop as well, because its cluster, keyspace or PVC is gone, or because it would
-	// lock backups out of their PVC.
+	// StartBlocker, if not nil, is why the archiver cannot be started or updated now. BlockerRequiresStop is
+	// true if a running archiver has to stop as well, because its cluster, keyspace or PVC is gone, or
+	// because it would lock backups out of their PVC.
 	Blocker  *Blocker
 	MustStop bool
-	// PVCMissing is true if the destination PVC has to be created first.
+	// DestinationPVCMissing is true if the destination PVC has to be created first.
 	PVCMissing bool
-	// Exists is true if the archiver's Deployment exists, and NeedsApply if the Deployment differs from the
-	// desired one.
+	// DeploymentExists is true if the archiver's Deployment exists, and DeploymentNeedsApply if the
+	// Deployment differs from the desired one.
 	Exists, NeedsApply bool
-	// Stale is true if the Deployment's output differs from the spec in its destination, encryption or
-	// retention, or in the cluster or keyspace that it archives.
+	// OutputConfigOutdated is true if the Deployment's output differs from the spec in its destination,
+	// encryption or retention, or in the cluster or keyspace that it archives.
 	Stale bool
-	// Terminating is true if the Deployment is being deleted. A finalizer may delay the deletion
+	// DeploymentTerminating is true if the Deployment is being deleted. A finalizer may delay the deletion
 	// indefinitely.
 	Terminating bool
 	// Progress is the archiver's status response, or nil if there is none. In that case, PodProblem is why
@@ -174,10 +174,10 @@ func (w *ArchiverState) stopReason() (v ArchiveHealth, stops bool) {
 	return ArchiveHealth{}, false
 }
 
-// startupReasons are the blockers that every cluster or keyspace causes while it starts.
+// startupBlockerReasons are the blockers that every cluster or keyspace causes while it starts.
 var startupReasons = []string{"ClusterNotAvailable", "CertificatesMissing", "KeyspaceNotReady"}
 
-// health reports whether the archive is current, and otherwise the most likely cause.
+// archiveHealth reports whether the archive is current, and otherwise the most likely cause.
 func (w *ArchiverState) health(starting ArchiveHealth) ArchiveHealth {
 	const upToDate = "Changes are archived within 30 seconds"
 	p, h := w.Progress, w.Blocker
@@ -209,8 +209,8 @@ func degraded(h *Blocker) ArchiveHealth {
 	return ArchiveHealth{ArchiveDegraded, h.Reason, h.Message}
 }
 
-// ApplyTo returns s updated with this progress. A healthy archive advances every few seconds, so the recovery
-// window is updated only once a minute to limit writes to the API server.
+// ApplyToStatus returns s updated with this progress. A healthy archive advances every few seconds, so the
+// recovery window is updated only once a minute to limit writes to the API server.
 func (p ArchiverProgress) ApplyTo(s v1alpha1.ChangesStatus, state ArchiveState) v1alpha1.ChangesStatus {
 	if !p.LastGap.IsZero() { // an archiver that has just started may not have read the archive yet
 		s.Gaps, s.LastGap = p.Gaps, truncateToSecond(p.LastGap)

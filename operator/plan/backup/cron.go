@@ -40,8 +40,9 @@ func ParseCronSchedule(expr, zone string) (CronSchedule, error) {
 // Next returns the first scheduled time after the given time, or zero if there is none.
 func (t CronSchedule) Next(after time.Time) time.Time { return t.schedule.Next(after.In(t.zone)) }
 
-// Latest returns the last scheduled time in (after, until], or zero if there is none. It searches backwards
-// from until in growing windows, because iterating over a year of a per-minute schedule would take too long.
+// LatestTimeBetween returns the last scheduled time in (after, until], or zero if there is none. It searches
+// backwards from until in growing windows, because iterating over a year of a per-minute schedule would take
+// too long.
 func (t CronSchedule) Latest(after, until time.Time) time.Time {
 	for back := time.Hour; ; back *= 4 {
 		from := until.Add(-back)
@@ -63,7 +64,8 @@ func (t CronSchedule) lastInRange(after, until time.Time) time.Time {
 	return found
 }
 
-// day, week and month return a key for the calendar period that contains a time, in the schedule's time zone.
+// dayKey, week and month return a key for the calendar period that contains a time, in the schedule's time
+// zone.
 func (t CronSchedule) day(at time.Time) string { return at.In(t.zone).Format(time.DateOnly) }
 func (t CronSchedule) week(at time.Time) string {
 	year, week := at.In(t.zone).ISOWeek()

@@ -27,7 +27,7 @@ func (w *State) deadlineMessage() string {
 	return fmt.Sprintf("The backup did not finish within activeDeadlineSeconds (%s)", w.Deadline)
 }
 
-// planStart creates the prerequisites of the backup Job, and then the Job.
+// planJobStart creates the prerequisites of the backup Job, and then the Job.
 func planStart(w *State) Decision {
 	if h := w.Blocker; h != nil {
 		timeout := w.Deadline
@@ -49,7 +49,7 @@ func planStart(w *State) Decision {
 	return Decision{Action: StartBackupJob, Reason: "Started", Message: "Starting the backup Job"}
 }
 
-// planRunning evaluates the Job that writes the artifact.
+// planRunningJob evaluates the Job that writes the artifact.
 //
 // Kubernetes may retry a Job whose first attempt succeeded, if it did not observe that attempt's exit. The
 // retry then finds that the artifact exists. Older operators stored all backups with the same name under the
@@ -85,7 +85,7 @@ func planRunning(w *State) Decision {
 	return w.jobProgress()
 }
 
-// jobProgress reports the progress of the running backup Job.
+// runningJobDecision reports the progress of the running backup Job.
 func (w *State) jobProgress() Decision {
 	d := Decision{Reason: "Running", Message: "The backup Job is running", RequeueAt: w.deadlineAt().Add(w.Limits.DeadlineGrace)}
 	switch j := w.BackupJob; {
@@ -97,7 +97,7 @@ func (w *State) jobProgress() Decision {
 	return d
 }
 
-// jobFailed reports a Job that has exhausted its retries or its deadline.
+// failedJobDecision reports a Job that has exhausted its retries or its deadline.
 func (w *State) jobFailed() Decision {
 	j := w.BackupJob
 	switch {
@@ -111,7 +111,7 @@ func (w *State) jobFailed() Decision {
 	return failed("JobFailed", "The backup Job failed (%s), and none of its pods reported a result", j.FailedReason)
 }
 
-// withLastError appends the Job's last known problem to a message.
+// appendLastJobError appends the Job's last known problem to a message.
 func (w *State) withLastError(message string) string {
 	switch j := w.BackupJob; {
 	case j.PodProblem != "":
@@ -126,8 +126,8 @@ func failed(reason, format string, args ...any) Decision {
 	return Decision{Outcome: Failed, Reason: reason, Message: fmt.Sprintf(format, args...), Warning: true}
 }
 
-// planFinished cleans up after a backup has finished. The Job of a failed backup is kept so that its logs can
-// be read, unless the Job would keep retrying.
+// planFinishedCleanup cleans up after a backup has finished. The Job of a failed backup is kept so that its
+// logs can be read, unless the Job would keep retrying.
 func planFinished(w *State) Decision {
 	if j := w.BackupJob; j != nil && !j.Terminating && (w.Outcome == Complete || !j.finished()) {
 		return Decision{Action: RemoveBackupJob, Reason: string(w.Outcome), Message: "Deleting the backup Job, which is no longer needed"}
@@ -143,17 +143,17 @@ func planFinished(w *State) Decision {
 	return Decision{Action: DeleteBackup, Reason: "TTLExpired", Message: fmt.Sprintf("Deleting the backup, which finished more than %s ago", *w.TTL)}
 }
 
-// clockSkew is how far the operator's clock may be ahead of the API server's when a backup is deleted because
-// its TTL has expired. With a larger skew, the last artifact is kept.
+// maxClockSkew is how far the operator's clock may be ahead of the API server's when a backup is deleted
+// because its TTL has expired. With a larger skew, the last artifact is kept.
 const clockSkew = time.Minute
 
-// expired reports whether the backup has finished and its TTL has expired at the given time.
+// ttlExpired reports whether the backup has finished and its TTL has expired at the given time.
 func (w *State) expired(at time.Time) bool {
 	return w.TTL != nil && w.Outcome != "" && !at.Before(w.expiry())
 }
 
-// expiry returns when the TTL expires. FinishedAt comes from the operator's clock, which may have been far
-// behind. CreatedAt comes from the API server, and is a lower bound for the finish time.
+// ttlExpiresAt returns when the TTL expires. FinishedAt comes from the operator's clock, which may have been
+// far behind. CreatedAt comes from the API server, and is a lower bound for the finish time.
 func (w *State) expiry() time.Time {
 	from := w.FinishedAt
 	if from.Before(w.CreatedAt) {
@@ -244,7 +244,7 @@ func (w *State) awaitDeletion(why string) Decision {
 	return Decision{Reason: "DeletingArtifact", Message: why, RequeueAt: w.DeletingAt.Add(w.Limits.DeletionTimeout)}
 }
 
-// leaveArtifact removes the finalizer without deleting the artifact. A destination that is permanently gone
+// abandonArtifact removes the finalizer without deleting the artifact. A destination that is permanently gone
 // must not block the deletion of a namespace.
 func (w *State) leaveArtifact(why string) Decision {
 	return Decision{

@@ -20,24 +20,24 @@ const (
 	reasonInvalid       = "InvalidArgument"
 )
 
-// permanentReasons are the failure reasons that a retry cannot fix.
+// permanentFailureReasons are the failure reasons that a retry cannot fix.
 var permanentReasons = []string{reasonInvalid, ReasonAlreadyExists, "DestinationReadOnly", "WrongCluster", "NewerFormat", "WrongKey"}
 
-// maxMessageBytes limits how much of a Job's message is copied into conditions and events.
+// maxJobMessageBytes limits how much of a Job's message is copied into conditions and events.
 const maxMessageBytes = 1024
 
-// Result is the termination message of a Job's container, written by the server's
-// backup command.
+// JobResult is the termination message of a Job's container, written by the server's backup command.
 type Result struct {
 	OK              bool
 	Reason, Message string
 	Manifest        *v1alpha1.BackupManifest
 	CreatedAt       time.Time
-	// Revision is the initial revision of a restored cluster, or 0 for other commands.
+	// RestoredRevision is the initial revision of a restored cluster, or 0 for other commands.
 	Revision int64
-	// Until is the recovery point that was selected from a change archive, or nil for other sources.
+	// RecoveryPoint is the recovery point that was selected from a change archive, or nil for other sources.
 	Until *v1alpha1.Moment
-	// Pinnable is true if the Job's image accepts the time and the revision of Until together.
+	// SupportsTimeWithRevision is true if the Job's image accepts the time and the revision of RecoveryPoint
+	// together.
 	Pinnable bool
 }
 
@@ -45,7 +45,7 @@ func (r *Result) isPermanentFailure() bool {
 	return r != nil && slices.Contains(permanentReasons, r.Reason)
 }
 
-// wireResult is the JSON form of a Result, with uint64 values as numbers.
+// jobResultJSON is the JSON form of a JobResult, with uint64 values as numbers.
 type wireResult struct {
 	OK       bool          `json:"ok"`
 	Reason   string        `json:"reason"`
@@ -83,8 +83,8 @@ type wireManifest struct {
 	Verified        string    `json:"verified"`
 }
 
-// ParseResult decodes a termination message. It returns an error for a message that is not a result, such as
-// that of a killed process.
+// ParseJobResult decodes a termination message. It returns an error for a message that is not a result, such
+// as that of a killed process.
 func ParseResult(message string) (*Result, error) {
 	var w wireResult
 	if err := json.Unmarshal([]byte(message), &w); err != nil {

@@ -15,19 +15,20 @@ type ScheduleState struct {
 	Now, CreatedAt time.Time
 	Cron           CronSchedule
 	Suspended      bool
-	// Replace is true if a running backup is deleted when the next one is due. Otherwise the next one waits.
+	// ReplaceRunningBackup is true if a running backup is deleted when the next one is due. Otherwise the
+	// next one waits.
 	Replace bool
 	// StartingDeadline is how late a backup may start, or 0 for no limit.
 	StartingDeadline time.Duration
-	// Deadline is how long each backup may take.
+	// BackupTimeout is how long each backup may take.
 	Deadline time.Duration
-	// LastScheduled is the scheduled time of the last backup, according to the status.
+	// LastScheduledAt is the scheduled time of the last backup, according to the status.
 	LastScheduled time.Time
-	// BackupNow is the value of the annotation that requests an immediate backup.
-	// HandledBackupNow is the last value that the operator has handled.
+	// BackupNowAnnotation is the value of the annotation that requests an immediate backup.
+	// LastHandledBackupNow is the last value that the operator has handled.
 	BackupNow, HandledBackupNow string
-	// LastGap is the time of the last gap in the change archive, or zero if there was none. GapBackup names
-	// the last backup that was created because of a gap.
+	// LastArchiveGapAt is the time of the last gap in the change archive, or zero if there was none.
+	// LastGapBackupName names the last backup that was created because of a gap.
 	LastGap   time.Time
 	GapBackup string
 	// Retention is nil if every complete backup is kept.
@@ -43,17 +44,17 @@ type ScheduledBackup struct {
 	// ScheduledAt is the backup's scheduled time, or zero for an on-demand backup.
 	ScheduledAt time.Time
 	Outcome     Outcome
-	// Reason is the failure reason of a failed backup.
+	// FailureReason is the failure reason of a failed backup.
 	Reason   string
 	Deleting bool
 	// ClusterID identifies the cluster that a complete backup was taken from. A cluster that is recreated
 	// under the same name has a different ID.
 	ClusterID string
-	// InUse is true if an unfinished restore still needs the backup.
+	// NeededByRestore is true if an unfinished restore still needs the backup.
 	InUse bool
 }
 
-// effectiveTime returns the time by which retention orders the backup.
+// retentionTime returns the time by which retention orders the backup.
 func (m ScheduledBackup) effectiveTime() time.Time {
 	if m.ScheduledAt.IsZero() {
 		return m.CreatedAt
@@ -63,7 +64,7 @@ func (m ScheduledBackup) effectiveTime() time.Time {
 
 func (m ScheduledBackup) running() bool { return m.Outcome == "" && !m.Deleting }
 
-// Retention selects the complete backups to keep; see v1alpha1.BackupRetention.
+// RetentionPolicy selects the complete backups to keep; see v1alpha1.BackupRetention.
 type Retention struct {
 	KeepLast, Daily, Weekly, Monthly, MinKeep int
 }
@@ -75,9 +76,9 @@ const maxFailedBackups = 3
 type ScheduleAction string
 
 const (
-	// CreateBackup creates the backup named by ScheduleDecision.Name.
+	// CreateBackup creates the backup named by ScheduleDecision.BackupName.
 	CreateBackup ScheduleAction = "MakeBackup"
-	// RemoveBackup deletes the backup named by ScheduleDecision.Name.
+	// RemoveBackup deletes the backup named by ScheduleDecision.BackupName.
 	RemoveBackup ScheduleAction = "RemoveBackup"
 )
 
@@ -85,14 +86,14 @@ const (
 type ScheduleDecision struct {
 	// Action is empty if there is nothing to do before RequeueAt.
 	Action ScheduleAction
-	// Name is the backup to create or delete. UID identifies the backup to delete, because names can be
-	// reused.
+	// BackupName is the backup to create or delete. BackupUID identifies the backup to delete, because names
+	// can be reused.
 	Name, UID string
 	// ScheduledAt is the scheduled time of the backup to create, or zero for an on-demand backup.
 	ScheduledAt     time.Time
 	Reason, Message string
-	// LastScheduled, HandledBackupNow and GapBackup must be written to the status once the step has
-	// succeeded.
+	// LastScheduledAt, LastHandledBackupNow and LastGapBackupName must be written to the status once the step
+	// has succeeded.
 	LastScheduled               time.Time
 	HandledBackupNow, GapBackup string
 	// RequeueAt is the latest time for the next reconcile. If it is zero, only a change triggers one.
@@ -148,7 +149,7 @@ func (w ScheduleState) planGapBackup(d ScheduleDecision) ScheduleDecision {
 	return d
 }
 
-// lastScheduled returns the scheduled time of the newest backup, according to the status and the backups
+// lastScheduledTime returns the scheduled time of the newest backup, according to the status and the backups
 // themselves. Times in the future come from a wrong clock, and are ignored because they would stall the
 // schedule.
 func (w *ScheduleState) lastScheduled() time.Time {
@@ -165,8 +166,8 @@ func (w *ScheduleState) lastScheduled() time.Time {
 	return last
 }
 
-// pendingTime returns the latest scheduled time for which no backup has been created, or zero if there is
-// none. Earlier missed times are skipped.
+// pendingScheduledTime returns the latest scheduled time for which no backup has been created, or zero if
+// there is none. Earlier missed times are skipped.
 func (w *ScheduleState) pendingTime() time.Time {
 	if w.Suspended {
 		return time.Time{}
@@ -181,13 +182,13 @@ func (w *ScheduleState) pendingTime() time.Time {
 	return w.Cron.Latest(after, w.Now)
 }
 
-// nameAt returns the name of the backup for a scheduled time. The name is deterministic, so that a retry does
-// not create a second backup.
+// backupNameAt returns the name of the backup for a scheduled time. The name is deterministic, so that a
+// retry does not create a second backup.
 func (w *ScheduleState) nameAt(due time.Time) string {
 	return w.Name + "-" + due.UTC().Format("200601021504")
 }
 
-// gapInfix follows the schedule's name in the name of a backup that was created because of a gap.
+// gapBackupNameInfix follows the schedule's name in the name of a backup that was created because of a gap.
 const gapInfix = "-gap-"
 
 // gapBackupName returns the name of the backup for the last gap, or "" if there was no gap.
@@ -207,7 +208,7 @@ func (w *ScheduleState) hasBackup(name string) bool {
 	return slices.ContainsFunc(w.Backups, func(m ScheduledBackup) bool { return m.Name == name })
 }
 
-// start creates a backup once no other backup of the schedule is running.
+// planBackupCreation creates a backup once no other backup of the schedule is running.
 func (w *ScheduleState) start(d ScheduleDecision, name, reason, why string) ScheduleDecision {
 	for _, m := range w.Backups {
 		switch {
@@ -224,8 +225,8 @@ func (w *ScheduleState) start(d ScheduleDecision, name, reason, why string) Sche
 	return d
 }
 
-// nextToPrune returns the oldest backup that retention does not keep, and the reason. It returns nil if there
-// is none.
+// nextBackupToPrune returns the oldest backup that retention does not keep, and the reason. It returns nil if
+// there is none.
 func (w *ScheduleState) nextToPrune() (*ScheduledBackup, string) {
 	complete, failedBackups := w.pastBackups(Complete), w.pastBackups(Failed)
 	if len(failedBackups) > maxFailedBackups {
@@ -269,8 +270,8 @@ func (w *ScheduleState) newestFirst(o Outcome) []ScheduledBackup {
 // maxRetainedClusters limits how many successive clusters with the same name always keep their newest backup.
 const maxRetainedClusters = 4
 
-// retained returns the names of the complete backups that a retention rule keeps. complete must be sorted
-// newest first.
+// retainedBackupNames returns the names of the complete backups that a retention rule keeps. complete must be
+// sorted newest first.
 //
 // Invariant: the newest backup of the current cluster, and of each of its recent predecessors, is always
 // kept. After a cluster was lost and recreated, that backup is the only copy of its data.
@@ -280,7 +281,7 @@ func (w *ScheduleState) retained(complete []ScheduledBackup) map[string]bool {
 	for _, m := range last[:min(len(last), maxRetainedClusters)] {
 		keep[m.Name] = true
 	}
-	// Many gaps within an hour must not crowd out the backups of earlier days.
+	// Backups triggered by frequent gaps in the change archive must not displace the backups of earlier days.
 	planned := slices.DeleteFunc(slices.Clone(complete), func(m ScheduledBackup) bool { return strings.HasPrefix(m.Name, w.Name+gapInfix) })
 	for _, newest := range [][]ScheduledBackup{complete, planned} {
 		for _, m := range newest[:min(len(newest), max(1, r.KeepLast, r.MinKeep))] {
@@ -317,14 +318,14 @@ func newestPerCluster(complete []ScheduledBackup) []ScheduledBackup {
 // Freshness describes whether the newest complete backup is as recent as the schedule requires. A scheduled
 // backup does not count as missing until its deadline has passed.
 type Freshness struct {
-	// Applicable is false if no backup is expected, because the schedule is suspended or its first scheduled
-	// time has not come.
+	// BackupExpected is false if no backup is expected, because the schedule is suspended or its first
+	// scheduled time has not come.
 	Applicable, Current bool
 	Reason, Message     string
 }
 
-// ClusterChanged is the condition reason while retention keeps a backup of a previous cluster with the same
-// name.
+// ReasonClusterChanged is the condition reason while retention keeps a backup of a previous cluster with the
+// same name.
 const ClusterChanged = "ClusterChanged"
 
 // CheckFreshness evaluates whether the backups of a schedule are up to date.

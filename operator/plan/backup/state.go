@@ -20,63 +20,63 @@ type State struct {
 	Limits Limits
 
 	CreatedAt time.Time
-	// Deadline is how long the backup may take, measured from its creation.
+	// ActiveDeadline is how long the backup may take, measured from its creation.
 	Deadline time.Duration
 	// Outcome is the outcome recorded in the status, and FinishedAt is when the backup finished.
 	Outcome    Outcome
 	FinishedAt time.Time
-	// TTL is how long a finished backup is kept, or nil to keep it forever.
+	// TTLAfterFinished is how long a finished backup is kept, or nil to keep it forever.
 	TTL *time.Duration
-	// InUse is true if an unfinished restore still needs the backup.
+	// NeededByRestore is true if an unfinished restore still needs the backup.
 	InUse bool
 
 	Deleting   bool
 	DeletingAt time.Time
-	// DeleteArtifact is true if the artifact should be deleted with the object, and HasFinalizer if the
+	// ShouldDeleteArtifact is true if the artifact should be deleted with the object, and HasFinalizer if the
 	// object has the finalizer for that.
 	DeleteArtifact, HasFinalizer bool
 
-	// Blocker, if not nil, is why the backup cannot start.
+	// StartBlocker, if not nil, is why the backup cannot start.
 	Blocker *Blocker
-	// PVCMissing is true if the destination PVC has to be created first.
+	// DestinationPVCMissing is true if the destination PVC has to be created first.
 	PVCMissing bool
-	// PVCGone is true if the destination PVC, and with it the artifact, no longer exists.
+	// DestinationPVCDeleted is true if the destination PVC, and with it the artifact, no longer exists.
 	PVCGone bool
 
 	// OtherBackupRemains is true if the same cluster has another complete backup that is not being deleted.
-	// It is observed before DeleteJob is created.
+	// It is observed before ArtifactDeleteJob is created.
 	OtherBackupRemains bool
-	// MaybeForeign is true if the artifact may belong to a cluster with the same namespace and name in
-	// another Kubernetes cluster. Older operators stored both under the same path, and treated an existing
-	// artifact as their own. It is observed together with OtherBackupRemains.
+	// MayBelongToOtherCluster is true if the artifact may belong to a cluster with the same namespace and
+	// name in another Kubernetes cluster. Older operators stored both under the same path, and treated an
+	// existing artifact as their own. It is observed together with OtherBackupRemains.
 	MaybeForeign bool
 	// MayHavePartialOutput is true if the backup Job is gone without a known result, and may have left files
 	// under the backup's unique path. The deletion keeps them if they form a complete backup.
 	MayHavePartialOutput bool
 
-	// BackupJob writes the artifact, and DeleteJob deletes it. Each is nil if the Job does not exist.
+	// BackupJob writes the artifact, and ArtifactDeleteJob deletes it. Each is nil if the Job does not exist.
 	BackupJob, DeleteJob *Job
-	// UniquePath is true if no other backup can use the artifact path that BackupJob writes to.
+	// HasUniqueArtifactPath is true if no other backup can use the artifact path that BackupJob writes to.
 	UniquePath bool
 	// AppliedIndexAtStart is the highest applied index of any member when BackupJob was created, or 0 if
 	// unknown.
 	AppliedIndexAtStart int64
 }
 
-// Limits holds the timeouts that are not configurable in the spec.
+// Timeouts holds the timeouts that are not configurable in the spec.
 type Limits struct {
 	// MissingInputTimeout is how long an object that the spec references, such as a Secret, may be missing.
 	MissingInputTimeout time.Duration
-	// DeletionTimeout is how long the deletion of an artifact may take.
+	// ArtifactDeletionTimeout is how long the deletion of an artifact may take.
 	DeletionTimeout time.Duration
 	// BulkDeleteWindow is how long a command may take to delete many backups. Until it has passed, the
 	// operator cannot know which other backups remain.
 	BulkDeleteWindow time.Duration
-	// DeadlineGrace is how long after its deadline a Job may take to report its failure.
+	// DeadlineGracePeriod is how long after its deadline a Job may take to report its failure.
 	DeadlineGrace time.Duration
 }
 
-// DefaultLimits returns the limits used in production.
+// DefaultTimeouts returns the limits used in production.
 func DefaultLimits() Limits {
 	return Limits{MissingInputTimeout: 5 * time.Minute, DeletionTimeout: 15 * time.Minute, BulkDeleteWindow: 10 * time.Second, DeadlineGrace: time.Minute}
 }
@@ -92,12 +92,12 @@ const (
 // Blocker is a reason why a backup or an archiver cannot start.
 type Blocker struct {
 	Reason, Message string
-	// NeedsUser is true if an object that the spec references is missing, and only the user can create it.
-	// Other blockers may clear by themselves before the deadline.
+	// NeedsUserAction is true if an object that the spec references is missing, and only the user can create
+	// it. Other blockers may clear by themselves before the deadline.
 	NeedsUser bool
 }
 
-// Job is the observed state of a Job and its pods.
+// JobState is the observed state of a Job and its pods.
 type Job struct {
 	// Complete and Failed mirror the Job's conditions. FailedReason is the reason of the Failed condition.
 	Complete, Failed bool
@@ -119,18 +119,18 @@ func (j *Job) finished() bool { return j != nil && (j.Complete || j.Failed) }
 type Action string
 
 const (
-	// Nothing means that the decision is a wait or a final outcome, or that no work is left.
+	// NoAction means that the decision is a wait or a final outcome, or that no work is left.
 	Nothing Action = ""
 	// AddFinalizer delays the deletion of the object until its artifact is deleted.
 	AddFinalizer Action = "AddFinalizer"
 	// RemoveFinalizer allows the deletion of the object to complete.
 	RemoveFinalizer Action = "DropFinalizer"
-	// CreatePVC creates the destination PVC.
+	// CreateDestinationPVC creates the destination PVC.
 	CreatePVC Action = "CreateClaim"
 	// StartBackupJob creates the Job that writes the artifact, and RemoveBackupJob deletes that Job.
 	StartBackupJob  Action = "CreateTake"
 	RemoveBackupJob Action = "DropTake"
-	// StartDeleteJob creates the Job that deletes the artifact.
+	// StartArtifactDeleteJob creates the Job that deletes the artifact.
 	StartDeleteJob Action = "CreateDelete"
 	// DeleteBackup deletes the MetaStoreBackup.
 	DeleteBackup Action = "DeleteBackup"
@@ -145,7 +145,7 @@ type Decision struct {
 	Outcome Outcome
 	// Manifest describes the artifact once it is complete.
 	Manifest *v1alpha1.BackupManifest
-	// Warning is true if the event should have the type Warning.
+	// EmitWarningEvent is true if the event should have the type Warning.
 	Warning bool
 	// RequeueAt is the latest time for the next reconcile. If it is zero, only a change triggers one.
 	RequeueAt time.Time

@@ -10,13 +10,13 @@ import (
 // Alarm is an active etcd alarm (NOSPACE or CORRUPT).
 type Alarm struct {
 	Type v1alpha1.AlarmType
-	// Member is the member that the alarm was raised for, or 0 for a cluster-wide alarm.
+	// MemberID is the member that the alarm was raised for, or 0 for a cluster-wide alarm.
 	Member MemberID
 }
 
-// corruptMembers handles CORRUPT alarms, which the members raise after comparing their data. It removes the
-// members whose data differs from the majority and then disarms the alarms. The cluster rejects reads and
-// writes until the alarms are disarmed, even after the corrupt member is removed.
+// planCorruptMemberRemoval handles CORRUPT alarms, which the members raise after comparing their data. It
+// removes the members whose data differs from the majority and then disarms the alarms. The cluster rejects
+// reads and writes until the alarms are disarmed, even after the corrupt member is removed.
 func corruptMembers(w *State) *Decision {
 	corrupt := map[MemberID]bool{}
 	for _, a := range w.Alarms {
@@ -57,7 +57,7 @@ func corruptMembers(w *State) *Decision {
 	return nil
 }
 
-// replaceCorrupt removes a member whose data differs from the majority. If that member is the leader,
+// replaceCorruptMember removes a member whose data differs from the majority. If that member is the leader,
 // leadership is transferred first. transferLeadership cannot be used for this, because no member is ready
 // while the alarm is active.
 func (w *State) replaceCorrupt(m Member, corrupt map[MemberID]bool) *Decision {
@@ -81,10 +81,10 @@ func (w *State) replaceCorrupt(m Member, corrupt map[MemberID]bool) *Decision {
 	return act(opReplace, m.Ordinal, removeMemberStep(m), ReasonDataCorrupt, "the data of member %d is inconsistent with the majority; replacing the member", m.Ordinal)
 }
 
-// noSpace handles a NOSPACE alarm. It compacts the revision history, which deletes no keys, defragments each
-// member that is near its quota, and disarms the alarm once all members are below their quota. Only data in
-// use counts toward the quota, so the alarm can be disarmed even if a volume has too little free space for a
-// defragmentation.
+// planNoSpaceRecovery handles a NOSPACE alarm. It compacts the revision history, which deletes no keys,
+// defragments each member that is near its quota, and disarms the alarm once all members are below their
+// quota. Only data in use counts toward the quota, so the alarm can be disarmed even if a volume has too
+// little free space for a defragmentation.
 //
 // If the live data itself is too large, the volumes are expanded where the spec allows it. The quota grows
 // with the volume and takes effect when a member restarts.
@@ -143,16 +143,16 @@ func (w *State) inReclaimPhase(reasons ...string) bool {
 	return w.Operation.Type == opFreeSpace && slices.Contains(reasons, w.Operation.Reason)
 }
 
-// nearQuota reports whether the database size has reached 90% of the quota.
+// dbSizeNearQuota reports whether the database size has reached 90% of the quota.
 func (m Member) nearQuota() bool {
 	return m.QuotaBytes > 0 && m.DBBytes >= m.QuotaBytes-m.QuotaBytes/10
 }
 
-// inUseNearQuota reports whether the data in use has reached 90% of the quota.
+// usedBytesNearQuota reports whether the data in use has reached 90% of the quota.
 func (m Member) inUseNearQuota() bool { return m.UsedBytes >= m.QuotaBytes-m.QuotaBytes/10 }
 
-// defragment defragments each member that is near its quota, sequentially and once per cycle. The space
-// gained is only known afterwards, because an engine may still count deleted rows as in use.
+// defragmentNextMember defragments each member that is near its quota, sequentially and once per cycle. The
+// space gained is only known afterwards, because an engine may still count deleted rows as in use.
 //
 // Each defragmentation is recorded in the status before the RPC is sent. If the RPC fails or the operator
 // restarts, the same member is retried for up to DefragmentTimeout before the next member is tried.
@@ -184,7 +184,7 @@ func (w *State) defragment(full []Member) *Decision {
 }
 
 // pendingQuotaIncrease reports whether the quota is about to increase, either because a volume is being
-// expanded or because pods need a restart to pick up a new quota. The rollingUpdate stage performs those
+// expanded or because pods need a restart to pick up a new quota. The planRollingUpdate stage performs those
 // restarts.
 func (w *State) pendingQuotaIncrease() (d *Decision, pending bool) {
 	for _, m := range w.Members {
@@ -234,7 +234,7 @@ func (w *State) nextAutoGrowBytes() int64 {
 	return next
 }
 
-// expandingVolume returns the ordinal of a volume whose capacity is still below its PVC's request.
+// expandingVolumeOrdinal returns the ordinal of a volume whose capacity is still below its PVC's request.
 func (w *State) expandingVolume() (ordinal int, ok bool) {
 	for _, ordinal := range sortedOrdinals(w.Volumes) {
 		if v := w.Volumes[ordinal]; ordinal < w.StatefulSet.Replicas && v.CapacityBytes < v.RequestBytes {

@@ -1,24 +1,25 @@
 package cluster
 
-// Auth is the desired and observed state of authentication.
+// AuthState is the desired and observed state of authentication.
 type Auth struct {
-	// Desired is true if the spec enables authentication. PasswordAvailable is true if the root password
-	// could be read from the user's Secret.
+	// EnabledInSpec is true if the spec enables authentication. PasswordAvailable is true if the root
+	// password could be read from the user's Secret.
 	Desired, PasswordAvailable bool
 	// EnabledByOperator is true if the operator has enabled authentication, or was about to.
 	EnabledByOperator bool
-	// Known is true if the members have reported their authentication status, and Enabled is that status.
+	// StatusKnown is true if the members have reported their authentication status, and Enabled is that
+	// status.
 	Known, Enabled bool
 	// PasswordAccepted is true if the members accept one of the root passwords that the operator holds.
-	// PasswordCurrent is true if the accepted password is the desired one.
+	// PasswordUpToDate is true if the accepted password is the desired one.
 	PasswordAccepted, PasswordCurrent bool
-	// Reason and Problem are the condition reason and message (including the remedy) of an authentication
-	// problem. Problem is empty if there is none.
+	// ProblemReason and ProblemMessage are the condition reason and message (including the remedy) of an
+	// authentication problem. ProblemMessage is empty if there is none.
 	Reason, Problem string
 }
 
-// credentialProblems reports problems with the root password. It does not block later stages, which keep
-// working as long as the members accept the operator's credentials.
+// reportCredentialProblems reports problems with the root password. It does not block later stages, which
+// keep working as long as the members accept the operator's credentials.
 func credentialProblems(w *State, blocked *[]Blocked) *stageResult {
 	if w.Auth.Problem != "" {
 		*blocked = append(*blocked, Blocked{Reason: w.Auth.Reason, Message: w.Auth.Problem})
@@ -37,7 +38,7 @@ func (w *State) awaitCredentials() *Decision {
 	return w.waitWithTimeout(opSetup, -1, w.Limits.ObjectTimeout, ReasonCredentialsMissing, "waiting for the root password")
 }
 
-// rejectedCredentials reports the case where the membership is unknown because the members reject the
+// reportRejectedCredentials reports the case where the membership is unknown because the members reject the
 // operator's password.
 func rejectedCredentials(w *State) *Decision {
 	if w.MembershipKnown || !w.Auth.Enabled || w.Auth.PasswordAccepted || w.Auth.Problem == "" {
@@ -46,7 +47,7 @@ func rejectedCredentials(w *State) *Decision {
 	return w.waitWithTimeout(opAwaitQuorum, -1, 0, w.Auth.Reason, "%s", w.Auth.Problem)
 }
 
-// authentication enables or disables authentication and rotates the root password. It never disables
+// planAuthChanges enables or disables authentication and rotates the root password. It never disables
 // authentication that someone else enabled.
 func authentication(w *State) *Decision {
 	a := w.Auth

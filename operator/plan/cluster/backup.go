@@ -5,20 +5,20 @@ import (
 	"time"
 )
 
-// Backup is a MetaStoreBackup that must complete before a cluster deletion or an image update.
+// RequiredBackup is a MetaStoreBackup that must complete before a cluster deletion or an image update.
 type Backup struct {
 	// Name is the name of the MetaStoreBackup. It is set even if the object does not exist yet.
 	Name  string
 	State BackupState
-	// Message is the backup's status message. It is used while the backup is not complete.
+	// StatusMessage is the backup's status message. It is used while the backup is not complete.
 	Message string
-	// MissingRevisions is the number of revisions of the default keyspace that were written after a complete
-	// backup. MissesOtherWrites is true if other keyspaces or users may have changed too.
+	// MissingRevisionCount is the number of revisions of the default keyspace that were written after a
+	// complete backup. MayMissOtherWrites is true if other keyspaces or users may have changed too.
 	MissingRevisions  int64
 	MissesOtherWrites bool
 	// CompletedAt is when the backup completed, or zero if it has not.
 	CompletedAt time.Time
-	// LastAttempt is true if the limit on automatic backups is reached, so no further one is created.
+	// IsLastAttempt is true if the limit on automatic backups is reached, so no further one is created.
 	LastAttempt bool
 }
 
@@ -42,9 +42,9 @@ func (b *Backup) describeMissing() string {
 	return fmt.Sprintf("%d revisions", b.MissingRevisions)
 }
 
-// clusterFinalizer adds the finalizer to the cluster if the deletion policy deletes the volumes or a keyspace
-// needs a final backup, and removes it otherwise. The finalizer must be in place before the cluster is
-// deleted. What happens to the volumes is decided by the spec at the time of deletion.
+// planClusterFinalizer adds the finalizer to the cluster if the deletion policy deletes the volumes or a
+// keyspace needs a final backup, and removes it otherwise. The finalizer must be in place before the cluster
+// is deleted. What happens to the volumes is decided by the spec at the time of deletion.
 func clusterFinalizer(w *State) *Decision {
 	desired := w.Spec.BackupThenDelete || w.Spec.DeleteVolumes || w.KeyspaceBackups.needFinalizer(w.HasFinalizer)
 	for _, v := range w.Volumes {
@@ -65,7 +65,7 @@ func clusterFinalizer(w *State) *Decision {
 		"volumes when the cluster is deleted")
 }
 
-// volumeFinalizers adds finalizers to the PVCs if the cluster or one of its keyspaces needs a final backup.
+// planPVCFinalizers adds finalizers to the PVCs if the cluster or one of its keyspaces needs a final backup.
 // Without them, deleting the namespace would delete the PVCs before a backup could start. A PVC that is
 // deleted for any other reason has its finalizer removed immediately.
 func volumeFinalizers(w *State) *Decision {
@@ -88,7 +88,7 @@ func (w *State) releaseVolume(ordinal int) *Decision {
 	return act(opSetup, ordinal, step(ReleaseVolume, ordinal), "DeletionPolicy", "removing the backup finalizer from the PVC of ordinal %d", ordinal)
 }
 
-// finalBackup delays the deletion of a cluster until its final backup is complete. The deletion proceeds
+// planFinalBackup delays the deletion of a cluster until its final backup is complete. The deletion proceeds
 // without a backup if the cluster was never bootstrapped or the user switches to another deletion policy.
 func finalBackup(w *State) *Decision {
 	if d := w.awaitKeyspaceBackups(); d != nil {
@@ -135,8 +135,8 @@ func finalBackup(w *State) *Decision {
 			"spec.deletionPolicy to Retain or Delete to delete the cluster without a backup", b.Name, b.Message)
 }
 
-// releaseDeletion updates the owner references and finalizers of the PVCs, and then removes the cluster's
-// finalizer.
+// allowClusterDeletion updates the owner references and finalizers of the PVCs, and then removes the
+// cluster's finalizer.
 func (w *State) releaseDeletion(format string, args ...any) *Decision {
 	if d := volumeOwners(w); d != nil {
 		return d
@@ -149,7 +149,7 @@ func (w *State) releaseDeletion(format string, args ...any) *Decision {
 	return act(opDelete, -1, step(ReleaseDeletion, -1), ReasonDeleting, format, args...)
 }
 
-// awaitUpdateBackup waits for the pre-update backup before the first member is restarted with a new image.
+// awaitPreUpdateBackup waits for the pre-update backup before the first member is restarted with a new image.
 func (w *State) awaitUpdateBackup(m Member) *Decision {
 	b := w.UpdateBackup
 	switch {

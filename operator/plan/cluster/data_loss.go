@@ -29,9 +29,9 @@ func (w *State) preventDataLoss(d *stageResult) *stageResult {
 	return &stageResult{Decision: *w.waitWithTimeout(d.Operation, d.Ordinal, limit, d.Reason, "%s", loss), yields: yields}
 }
 
-// dataAtRisk reports members whose PVC was deleted and whose data has too few other copies. A PVC deletion
-// cannot be undone, but it takes effect only when the pod terminates, so users must be warned before they
-// restart anything.
+// reportDataAtRisk reports members whose PVC was deleted and whose data has too few other copies. A PVC
+// deletion cannot be undone, but it takes effect only when the pod terminates, so users must be warned before
+// they restart anything.
 func dataAtRisk(w *State, blocked *[]Blocked) *stageResult {
 	if w.Leftover != "" {
 		return nil // the PVCs were deleted along with the previous cluster
@@ -49,8 +49,8 @@ func (w *State) DataAtRisk() bool {
 	return slices.ContainsFunc(sortedOrdinals(w.Pods), w.protectsLastCopy)
 }
 
-// protectsLastCopy reports whether the pod at ordinal is all that keeps the last copy of the data from being
-// deleted. Stages that pick a pod to delete skip such a pod and continue with the others.
+// podHoldsLastDataCopy reports whether the pod at ordinal is all that keeps the last copy of the data from
+// being deleted. Stages that pick a pod to delete skip such a pod and continue with the others.
 func (w *State) protectsLastCopy(ordinal int) bool {
 	return w.checkDataLoss(step(DeletePod, ordinal)) != ""
 }
@@ -122,7 +122,7 @@ func (w *State) pvcDeleted(ordinal int) bool {
 	return v.Terminating || !hasVolume && hasPod && w.Now.After(p.CreatedAt.Add(w.Limits.PVCGrace))
 }
 
-// isDisposable reports whether the data at ordinal may be deleted: the volume is empty, or the user has
+// isDataDisposable reports whether the data at ordinal may be deleted: the volume is empty, or the user has
 // discarded the data by deleting the cluster or by recovering quorum from another member.
 func (w *State) isDisposable(ordinal int) bool {
 	v, ok := w.Volumes[ordinal]
@@ -135,8 +135,8 @@ func (w *State) isDisposable(ordinal int) bool {
 	return w.Recovery != nil && w.Recovery.Ordinal != ordinal
 }
 
-// hasData reports whether a voter is known to have its copy of the data: the voter responds as a member of
-// this cluster, and its PVC records its member ID.
+// voterHasData reports whether a voter is known to have its copy of the data: the voter responds as a member
+// of this cluster, and its PVC records its member ID.
 func (w *State) hasData(m Member) bool {
 	v := w.Volumes[m.Ordinal]
 	for _, a := range w.Alarms {
@@ -148,13 +148,14 @@ func (w *State) hasData(m Member) bool {
 	return m.Responsive && !terminating && v.Member == m.ID && v.Cluster == w.ClusterID
 }
 
-// isForeign reports whether a volume holds the data of another cluster. Data that a restore has superseded is
-// not foreign, because it belonged to this cluster.
+// holdsOtherClusterData reports whether a volume holds the data of another cluster. Data that a restore has
+// superseded is not foreign, because it belonged to this cluster.
 func (w *State) isForeign(v Volume) bool {
 	return v.Cluster != 0 && v.Cluster != w.ClusterID && !(w.Restored && v.TokenDiffers)
 }
 
-// explainLoss describes the data that a rejected step would have destroyed, and how to create more copies.
+// explainDataLoss describes the data that a rejected step would have destroyed, and how to create more
+// copies.
 func (w *State) explainLoss(s Step, ordinal, confirmed, others int) string {
 	if w.Deleting {
 		return fmt.Sprintf("the PVC of ordinal %d is being deleted with its data, although spec.deletionPolicy does not allow that; "+
@@ -180,8 +181,8 @@ func (w *State) explainLoss(s Step, ordinal, confirmed, others int) string {
 	return fmt.Sprintf("%s; too few other members have the data: set spec.replicas to %d, and change it back once the member has a new volume", summary, others+3-others%2)
 }
 
-// DropForeignResponses discards the membership and alarms if they came from members of another cluster. That
-// can happen briefly after Kubernetes reassigns a pod's IP address to another pod.
+// DropOtherClusterResponses discards the membership and alarms if they came from members of another cluster.
+// That can happen briefly after Kubernetes reassigns a pod's IP address to another pod.
 func (w *State) DropForeignResponses() {
 	if !w.MembershipKnown || w.runsRestoredData() || w.ClusterID == w.StatusClusterID {
 		return

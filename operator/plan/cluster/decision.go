@@ -13,85 +13,86 @@ type Action string
 // Every action is idempotent. After a crash, the operator observes the cluster again and continues from the
 // observed state.
 const (
-	// Nothing means that the decision is to wait, or that there is nothing to do.
+	// NoAction means that the decision is to wait, or that there is nothing to do.
 	Nothing Action = ""
-	// ApplyObject applies the owned object named Step.Object.
+	// ApplyObject applies the owned object named Step.ObjectName.
 	ApplyObject Action = "ApplyObject"
-	// WriteSettings applies the ConfigMap with the startup configuration from MemberConfigs.
+	// ApplyMemberConfigMap applies the ConfigMap with the startup configuration from MemberConfigs.
 	WriteSettings Action = "WriteSettings"
-	// ApplySet applies the StatefulSet with Step.Replicas.
+	// ApplyStatefulSet applies the StatefulSet with Step.Replicas.
 	ApplySet Action = "ApplySet"
-	// DropSet deletes the StatefulSet and orphans its pods, so that it can be recreated with a different
-	// volume claim template.
+	// DeleteStatefulSetKeepPods deletes the StatefulSet and orphans its pods, so that it can be recreated
+	// with a different volume claim template.
 	DropSet Action = "DropSet"
-	// GrowVolume raises the storage request of a PVC to Step.Bytes.
+	// ExpandPVC raises the storage request of a PVC to Step.VolumeSizeBytes.
 	GrowVolume Action = "GrowVolume"
-	// OwnVolume adds the cluster as an owner of a PVC, so that the PVC is garbage collected with the cluster.
-	// DisownVolume removes that owner reference.
+	// AddPVCOwnerRef adds the cluster as an owner of a PVC, so that the PVC is garbage collected with the
+	// cluster. RemovePVCOwnerRef removes that owner reference.
 	OwnVolume    Action = "OwnVolume"
 	DisownVolume Action = "DisownVolume"
-	// KeepVolume adds the operator's labels to a PVC, and the annotations that stop Argo CD from pruning it.
+	// ProtectPVCFromPruning adds the operator's labels to a PVC, and the annotations that stop Argo CD from
+	// pruning it.
 	KeepVolume Action = "KeepVolume"
-	// HoldVolume adds a finalizer to a PVC, and ReleaseVolume removes it.
+	// AddPVCFinalizer adds a finalizer to a PVC, and RemovePVCFinalizer removes it.
 	HoldVolume    Action = "HoldVolume"
 	ReleaseVolume Action = "ReleaseVolume"
-	// RecordMember records a member's ID in an annotation on its PVC.
+	// RecordMemberIDOnPVC records a member's ID in an annotation on its PVC.
 	RecordMember Action = "RecordMember"
 	// AddLearner adds a learner (a non-voting member) for an ordinal.
 	AddLearner Action = "AddLearner"
-	// Promote promotes a learner to a voter.
+	// PromoteLearner promotes a learner to a voter.
 	Promote Action = "Promote"
-	// UpdatePeerURL sets a member's peer URL, with the scheme selected by Step.PeerTLS.
+	// UpdatePeerURL sets a member's peer URL, with the scheme selected by Step.UsePeerTLS.
 	UpdatePeerURL Action = "UpdatePeerURL"
-	// EnableAuth and DisableAuth enable and disable authentication. ChangePassword sets the root user's
+	// EnableAuth and DisableAuth enable and disable authentication. ChangeRootPassword sets the root user's
 	// password to the desired one.
 	EnableAuth     Action = "EnableAuth"
 	DisableAuth    Action = "DisableAuth"
 	ChangePassword Action = "ChangePassword"
-	// Remove removes a member from the cluster.
+	// RemoveMember removes a member from the cluster.
 	Remove Action = "Remove"
-	// MoveLeader transfers leadership to Step.Member.
+	// MoveLeader transfers leadership to Step.MemberID.
 	MoveLeader Action = "MoveLeader"
 	// DeletePod deletes a pod, which the StatefulSet controller then recreates from the current template.
 	DeletePod Action = "DeletePod"
-	// KeepPod adds a finalizer to a pod, so that the pod is not recreated until ReleasePod removes the
-	// finalizer.
+	// AddPodFinalizer adds a finalizer to a pod, so that the pod is not recreated until RemovePodFinalizer
+	// removes the finalizer.
 	KeepPod    Action = "KeepPod"
 	ReleasePod Action = "ReleasePod"
-	// GiveUpGrowth records on a PVC that offline expansion of its volume has timed out.
+	// MarkVolumeExpansionFailed records on a PVC that offline expansion of its volume has timed out.
 	GiveUpGrowth Action = "GiveUpGrowth"
 	// ForceDeletePod deletes a pod without waiting for its node to confirm termination.
 	ForceDeletePod Action = "ForceDeletePod"
-	// DeleteVolume deletes the PVC, and thus the data, of a member that was removed or is being replaced.
+	// DeletePVC deletes the PVC, and thus the data, of a member that was removed or is being replaced.
 	DeleteVolume Action = "DeleteVolume"
-	// Compact compacts the revision history of all keys.
+	// CompactHistory compacts the revision history of all keys.
 	Compact Action = "Compact"
-	// Defragment makes a member reclaim the space that its storage engine no longer uses.
+	// DefragmentMember makes a member reclaim the space that its storage engine no longer uses.
 	Defragment Action = "Defragment"
-	// Disarm clears Step.Alarm.
+	// DisarmAlarm clears Step.Alarm.
 	Disarm Action = "Disarm"
-	// MarkSurvivor starts a quorum recovery by recording on a PVC that a new cluster will be forced from its
-	// data, and why that member was chosen.
+	// StartQuorumRecovery starts a quorum recovery by recording on a PVC that a new cluster will be forced
+	// from its data, and why that member was chosen.
 	MarkSurvivor Action = "MarkSurvivor"
-	// EndRecovery removes the annotation written by MarkSurvivor.
+	// EndQuorumRecovery removes the annotation written by StartQuorumRecovery.
 	EndRecovery Action = "EndRecovery"
-	// MarkStopped and MarkServing report the cluster's progress to the restore controller, through the
-	// restore annotation on the first member's PVC.
+	// MarkRestoreStopped and MarkRestoreServing report the cluster's progress to the restore controller,
+	// through the restore annotation on the first member's PVC.
 	MarkStopped Action = "MarkStopped"
 	MarkServing Action = "MarkServing"
-	// HoldDeletion adds a finalizer to the cluster, so that deletion waits until the operator has handled the
-	// volumes. ReleaseDeletion removes the finalizer.
+	// AddClusterFinalizer adds a finalizer to the cluster, so that deletion waits until the operator has
+	// handled the volumes. RemoveClusterFinalizer removes the finalizer.
 	HoldDeletion    Action = "HoldDeletion"
 	ReleaseDeletion Action = "ReleaseDeletion"
-	// MakeBackup creates the MetaStoreBackup named Step.Object.
+	// CreateBackup creates the MetaStoreBackup named Step.ObjectName.
 	MakeBackup Action = "MakeBackup"
-	// DropConfirmation removes the annotation with which the user approved a quorum recovery.
+	// RemoveRecoveryApproval removes the annotation with which the user approved a quorum recovery.
 	DropConfirmation Action = "DropConfirmation"
 )
 
 // An operation groups the steps that serve one purpose. Three operations are not defined in the API package:
-// opSetup reconciles Kubernetes objects, opHeal waits for a member to recover, and opAwaitQuorum waits for
-// quorum.
+// opReconcileObjects reconciles Kubernetes objects, opAwaitMemberRecovery waits for a member to recover, and
+// opAwaitQuorum waits for quorum.
 const (
 	opNone        v1alpha1.OperationType = ""
 	opSetup       v1alpha1.OperationType = "Setup"
@@ -109,19 +110,19 @@ const (
 	opDelete                             = v1alpha1.OperationDelete
 )
 
-// Step is a single change to make. Fields that the action does not use are zero, except Ordinal, which is -1
-// if the step does not concern a pod.
+// Step is a single change to make. Fields that the action does not use are zero, except PodOrdinal, which is
+// -1 if the step does not concern a pod.
 type Step struct {
 	Action   Action
 	Object   string
 	Ordinal  int
 	Member   MemberID
 	Replicas int
-	// Bytes is the size that GrowVolume requests.
+	// VolumeSizeBytes is the size that ExpandPVC requests.
 	Bytes int64
-	// Alarm is the alarm that Disarm clears.
+	// Alarm is the alarm that DisarmAlarm clears.
 	Alarm Alarm
-	// PeerTLS is true if the new peer URL uses https.
+	// UsePeerTLS is true if the new peer URL uses https.
 	PeerTLS bool
 }
 
@@ -164,36 +165,36 @@ func (s Step) IsDestructive() bool {
 
 // Decision is the result of Next.
 type Decision struct {
-	// Step is the change to make now. Its action is Nothing if the decision is to wait.
+	// Step is the change to make now. Its action is NoAction if the decision is to wait.
 	Step      Step
 	Operation v1alpha1.OperationType
-	// Ordinal is the member that the operation concerns, or -1.
+	// MemberOrdinal is the member that the operation concerns, or -1.
 	Ordinal int
 	// Reason is a machine-readable CamelCase word, and Message is its human-readable explanation.
 	Reason, Message string
-	// ReasonIfFailed is reported instead of Reason if the step fails. It is set for steps whose success is
+	// ReasonIfStepFails is reported instead of Reason if the step fails. It is set for steps whose success is
 	// recorded only in the reported reason.
 	ReasonIfFailed string
-	// Deadline is when a wait becomes overdue. It is zero if the decision is not a wait.
+	// WaitDeadline is when a wait becomes overdue. It is zero if the decision is not a wait.
 	Deadline time.Time
-	// Blocked lists the parts of the spec that cannot be applied. They do not prevent other steps.
+	// BlockingProblems lists the parts of the spec that cannot be applied. They do not prevent other steps.
 	Blocked []Blocked
 }
 
-// Blocked is a part of the spec that cannot be applied. Message tells the user how to fix it.
+// BlockingProblem is a part of the spec that cannot be applied. Message tells the user how to fix it.
 type Blocked struct {
 	Reason, Message string
 	// BlocksProgress is true if this problem may be the cause of other waits.
 	BlocksProgress bool
-	// ExpectedUntil is the time until which the problem is part of a normal wait and does not mark the
+	// ToleratedUntil is the time until which the problem is part of a normal wait and does not mark the
 	// cluster as stalled. It is zero if the user has to intervene immediately.
 	ExpectedUntil time.Time
 }
 
-// Waiting reports whether the decision is to wait.
+// IsWaiting reports whether the decision is to wait.
 func (d Decision) Waiting() bool { return d.Step.Action == Nothing && !d.Deadline.IsZero() }
 
-// Overdue reports whether the decision is a wait whose deadline has passed.
+// IsWaitOverdue reports whether the decision is a wait whose deadline has passed.
 func (d Decision) Overdue(now time.Time) bool { return d.Waiting() && !now.Before(d.Deadline) }
 
 // Reasons that other packages branch on or that users see often.
@@ -247,9 +248,9 @@ const (
 	exitFormatNewer = 5
 	exitDataLocked  = 6
 	exitDataCorrupt = 7
-	// exitDataRemoved means that the data belongs to a member that was removed from the cluster.
+	// exitCodeMemberRemoved means that the data belongs to a member that was removed from the cluster.
 	exitDataRemoved = 8
-	// ExitVolumeFull means that the volume ran out of space.
+	// ExitCodeVolumeFull means that the volume ran out of space.
 	ExitVolumeFull = 9
 )
 
@@ -257,7 +258,7 @@ func act(op v1alpha1.OperationType, ordinal int, s Step, reason, format string, 
 	return &Decision{Step: s, Operation: op, Ordinal: ordinal, Reason: reason, Message: fmt.Sprintf(format, args...)}
 }
 
-// step returns a step that consists of only an action and an ordinal.
+// newStep returns a step that consists of only an action and an ordinal.
 func step(a Action, ordinal int) Step { return Step{Action: a, Ordinal: ordinal} }
 
 // removeMemberStep returns the step that removes m from the cluster.
@@ -267,15 +268,15 @@ func removeMemberStep(m Member) Step {
 	return s
 }
 
-// wait returns a decision to wait, which becomes overdue at deadline.
+// waitDecision returns a decision to wait, which becomes overdue at deadline.
 func wait(op v1alpha1.OperationType, ordinal int, deadline time.Time, reason, format string, args ...any) *Decision {
 	d := act(op, ordinal, step(Nothing, -1), reason, format, args...)
 	d.Deadline = deadline
 	return d
 }
 
-// waitStart returns when the same wait was first reported in the status, or the current time for a new wait.
-// It is used for waits whose start cannot be derived from anything else in the State.
+// waitStartTime returns when the same wait was first reported in the status, or the current time for a new
+// wait. It is used for waits whose start cannot be derived from anything else in the State.
 func (w *State) waitStart(op v1alpha1.OperationType, ordinal int, reason string) time.Time {
 	o := w.Operation
 	if o.Type == op && o.Ordinal == ordinal && o.Reason == reason && !o.StartedAt.IsZero() {

@@ -1,7 +1,7 @@
 package cluster
 
-// deletedPVCs replaces voters whose PVC was deleted, either by storageClassChange or by someone else. A
-// deleted PVC remains until its pod terminates.
+// planDeletedPVCReplacement replaces voters whose PVC was deleted, either by planStorageClassChange or by
+// someone else. A deleted PVC remains until its pod terminates.
 //
 // The pod is deleted before the member is removed. The member therefore still belongs to the cluster during
 // its graceful shutdown, learns the results of the requests that it forwarded, and can respond to them.
@@ -51,8 +51,8 @@ func (w *State) replaceVolume(m Member, reason string) *Decision {
 	return act(opReplace, m.Ordinal, step(DeletePod, m.Ordinal), reason, "%s; deleting its pod to replace the member", describeFailure(m.Ordinal, reason))
 }
 
-// awaitHealthy checks the preconditions for replacing the volume of m: every member other than the one at
-// ordinal except (-1 for none) must be healthy, and m must not be the leader.
+// awaitOtherMembersHealthy checks the preconditions for replacing the volume of m: every member other than
+// the one at ordinal except (-1 for none) must be healthy, and m must not be the leader.
 func (w *State) awaitHealthy(m Member, except int) *Decision {
 	if other, ok := w.firstUnhealthy(except); ok {
 		return w.waitWithTimeout(opReplace, other.Ordinal, w.Limits.StartTimeout, ReasonMemberUnhealthy,

@@ -6,17 +6,18 @@ import (
 	"time"
 )
 
-// ReasonKeyspaceBackups is the reason while a cluster's deletion waits for the final backups of keyspaces.
+// ReasonAwaitingKeyspaceBackups is the reason while a cluster's deletion waits for the final backups of
+// keyspaces.
 const ReasonKeyspaceBackups = "AwaitingKeyspaceBackups"
 
-// keyspaceGrace is how long a deleted cluster waits for its keyspaces to be deleted too. kubectl, Helm and
-// GitOps tools delete objects one by one, often the cluster first.
+// keyspaceDeletionGracePeriod is how long a deleted cluster waits for its keyspaces to be deleted too.
+// kubectl, Helm and GitOps tools delete objects one by one, often the cluster first.
 const keyspaceGrace = 10 * time.Second
 
 // KeyspaceBackups lists the cluster's MetaStoreKeyspaces with deletionPolicy BackupThenDelete, as
 // "namespace/name". Their final backups need running members.
 type KeyspaceBackups struct {
-	// Deleting lists the keyspaces that are being deleted, and Live lists the others.
+	// DeletingKeyspaces lists the keyspaces that are being deleted, and LiveKeyspaces lists the others.
 	Deleting, Live []string
 	// ListError is the error from listing the MetaStoreKeyspaces, or empty on success.
 	ListError string
@@ -24,7 +25,7 @@ type KeyspaceBackups struct {
 	ClusterDeletedAt time.Time
 }
 
-// needFinalizer reports whether the keyspaces require the finalizer on the cluster or a PVC. If listing
+// requireFinalizer reports whether the keyspaces require the finalizer on the cluster or a PVC. If listing
 // failed, it returns has, the object's current state.
 func (k *KeyspaceBackups) needFinalizer(has bool) bool {
 	return len(k.Deleting)+len(k.Live) > 0 || k.ListError != "" && has
@@ -70,7 +71,8 @@ func (w *State) awaitKeyspaceBackups() *Decision {
 	return nil // the data remains on the PVCs, or is in the cluster's own final backup
 }
 
-// keyspaceList formats names for a message. Only the first is spelled out, because there may be thousands.
+// formatKeyspaceList formats names for a message. Only the first is spelled out, because there may be
+// thousands.
 func keyspaceList(names []string) string {
 	if len(names) == 1 {
 		return "MetaStoreKeyspace " + names[0]

@@ -1,8 +1,8 @@
 package cluster
 
-// volumeOwners makes the cluster the owner of its PVCs if they should be deleted with it. It does so only
+// planPVCOwnership makes the cluster the owner of its PVCs if they should be deleted with it. It does so only
 // once the cluster is being deleted, because until then the spec can still change, and foreground deletion
-// would delete owned PVCs immediately. volumeOwners also protects the PVCs from pruning by Argo CD.
+// would delete owned PVCs immediately. planPVCOwnership also protects the PVCs from pruning by Argo CD.
 func volumeOwners(w *State) *Decision {
 	own := w.Deleting && w.Spec.DeleteVolumes
 	for _, ordinal := range sortedOrdinals(w.Volumes) {
@@ -22,9 +22,9 @@ func volumeOwners(w *State) *Decision {
 	return nil
 }
 
-// hibernation stops all pods and keeps every other object. When hibernation ends, the statefulSet stage
-// scales the StatefulSet back up to the number of members recorded on the PVCs. Other changes are deferred
-// until then.
+// planHibernation stops all pods and keeps every other object. When hibernation ends, planStatefulSet scales
+// the StatefulSet back up to the number of members recorded on the PVCs. Other changes are deferred until
+// then.
 func hibernation(w *State) *Decision {
 	switch {
 	case !w.Spec.Hibernated:

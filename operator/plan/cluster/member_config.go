@@ -5,16 +5,16 @@ import "slices"
 // MemberConfig is the part of a member's startup configuration that depends on the membership.
 type MemberConfig struct {
 	Ordinal int
-	// NewCluster tells the member to bootstrap a new cluster. Invariant: it is true only for ordinal 0, and
-	// only until the cluster has served for the first time. A member that later finds its data directory
-	// empty must not bootstrap an empty cluster.
+	// BootstrapNewCluster tells the member to bootstrap a new cluster. Invariant: it is true only for ordinal
+	// 0, and only until the cluster has served for the first time. A member that later finds its data
+	// directory empty must not bootstrap an empty cluster.
 	NewCluster bool
-	// Peers lists the ordinals of all members, including this one, in ascending order.
+	// PeerOrdinals lists the ordinals of all members, including this one, in ascending order.
 	Peers []int
-	// TLSPeers lists the Peers whose peer URL uses https, in ascending order.
+	// TLSPeerOrdinals lists the PeerOrdinals whose peer URL uses https, in ascending order.
 	TLSPeers []int
-	// RecoveryID identifies a quorum recovery. It makes the member force a new cluster without the other
-	// members, once per ID.
+	// QuorumRecoveryID identifies a quorum recovery. It makes the member force a new cluster without the
+	// other members, once per ID.
 	RecoveryID string
 }
 
@@ -54,7 +54,7 @@ func MemberConfigs(w State) (configs []MemberConfig, ok bool) {
 	return configsForPeers(peers, tlsPeers), true
 }
 
-// singleMemberConfig fills in the peers of a member that starts as the cluster's only member.
+// configAsOnlyMember fills in the peers of a member that starts as the cluster's only member.
 func (w *State) singleMemberConfig(c MemberConfig) MemberConfig {
 	c.Peers = []int{c.Ordinal}
 	if wantPeerTLS(w) {

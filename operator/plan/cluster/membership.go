@@ -2,7 +2,7 @@ package cluster
 
 import "metastore.io/metastore/api/v1alpha1"
 
-// ordinalsWithoutMember handles StatefulSet ordinals that have no member.
+// planOrdinalsWithoutMember handles StatefulSet ordinals that have no member.
 //
 // If the highest ordinal has no member and exceeds the desired size, a scale-down is in progress and the
 // StatefulSet is shrunk. At any other ordinal, the member was removed for replacement. Its volume holds the
@@ -19,7 +19,7 @@ func ordinalsWithoutMember(w *State) *Decision {
 			continue
 		}
 		if other, ok := w.joiningLearner(); ok && other.Ordinal >= 0 {
-			continue // one membership change at a time: that learner joins first
+			continue // one membership change at a time: the pending learner joins first
 		}
 		if d := w.clearOrdinal(ordinal); d != nil {
 			return d
@@ -36,7 +36,7 @@ func (w *State) addLearner(ordinal int) Step {
 	return s
 }
 
-// clearOrdinal deletes the PVC and the pod of an ordinal that has no member.
+// deletePVCAndPod deletes the PVC and the pod of an ordinal that has no member.
 func (w *State) clearOrdinal(ordinal int) *Decision {
 	v, hasVolume := w.Volumes[ordinal]
 	p, hasPod := w.Pods[ordinal]
@@ -54,9 +54,9 @@ func (w *State) clearOrdinal(ordinal int) *Decision {
 	return nil
 }
 
-// volumesWithoutMember deletes the PVCs of members that a scale-down has removed. No member may ever start
-// from that data again, and a future member at the same ordinal needs an empty volume. PVCs that record no
-// member are left alone.
+// planRemovedMemberPVCCleanup deletes the PVCs of members that a scale-down has removed. No member may ever
+// start from that data again, and a future member at the same ordinal needs an empty volume. PVCs that record
+// no member are left alone.
 func volumesWithoutMember(w *State) *Decision {
 	for _, ordinal := range sortedOrdinals(w.Volumes) {
 		v := w.Volumes[ordinal]
@@ -69,7 +69,8 @@ func volumesWithoutMember(w *State) *Decision {
 	return nil
 }
 
-// recordMemberIDs records each member's ID on its PVC, which outlives the status and the MetaStoreCluster.
+// planMemberIDRecording records each member's ID on its PVC, which outlives the status and the
+// MetaStoreCluster.
 func recordMemberIDs(w *State) *Decision {
 	for _, m := range w.Members {
 		v, ok := w.Volumes[m.Ordinal]
@@ -100,7 +101,7 @@ func (w *State) learnerOperation(ordinal int) v1alpha1.OperationType {
 	return opReplace
 }
 
-// learners advances a learner toward promotion, or removes it if it is no longer needed.
+// planLearnerPromotion advances a learner toward promotion, or removes it if it is no longer needed.
 func learners(w *State) *Decision {
 	for _, m := range w.Members {
 		if m.Learner && m.Ordinal >= 0 {

@@ -34,8 +34,8 @@ func Next(w State) Decision {
 	return *fallback
 }
 
-// stageResult is the decision of one stage. If the decision is a wait, yields determines when later stages
-// may act: never, after the deadline, or always.
+// stageResult is the decision of one stage. If the decision is a wait, yieldPolicy determines when later
+// stages may act: never, after the deadline, or always.
 type stageResult struct {
 	Decision
 	yields yieldPolicy
@@ -55,9 +55,9 @@ func (v *stageResult) yieldsAt(now time.Time) bool {
 
 type stage func(w *State, blocked *[]Blocked) *stageResult
 
-// stages lists the stages in priority order. The stages before quorum do not need any member to respond, so
-// that even while the cluster is down a full volume can be expanded, a broken revision replaced, and a pod on
-// a lost node removed.
+// planningStages lists the stages in priority order. The stages before awaitQuorum do not need any member to
+// respond, so that even while the cluster is down a full volume can be expanded, a broken revision replaced,
+// and a pod on a lost node removed.
 var stages = []stage{
 	dataAtRisk,
 	blocking(heldPods),
@@ -101,7 +101,7 @@ var stages = []stage{
 	yielding(yieldAlways, health),
 }
 
-// blocking returns a stage whose waits block all later stages.
+// blockingStage returns a stage whose waits block all later stages.
 func blocking(f func(*State) *Decision) stage { return yielding(yieldNever, f) }
 
 func yielding(y yieldPolicy, f func(*State) *Decision) stage {
@@ -113,8 +113,8 @@ func yielding(y yieldPolicy, f func(*State) *Decision) stage {
 	}
 }
 
-// deletion handles a cluster that is being deleted, even if it is paused or unavailable. No later stage runs
-// for such a cluster.
+// planClusterDeletion handles a cluster that is being deleted, even if it is paused or unavailable. No later
+// stage runs for such a cluster.
 func deletion(w *State) *Decision {
 	switch {
 	case w.Deleting && w.HasFinalizer:
@@ -127,8 +127,8 @@ func deletion(w *State) *Decision {
 	return nil
 }
 
-// pause stops reconciliation of a paused cluster. It runs after the stages that prepare for deletion, because
-// they do not affect members and a paused cluster can be deleted too.
+// haltIfPaused stops reconciliation of a paused cluster. It runs after the stages that prepare for deletion,
+// because they do not affect members and a paused cluster can be deleted too.
 func pause(w *State) *Decision {
 	if !w.Spec.Paused {
 		return nil
@@ -136,9 +136,9 @@ func pause(w *State) *Decision {
 	return act(opNone, -1, step(Nothing, -1), ReasonPaused, "reconciliation is paused; the operator makes no changes")
 }
 
-// invalidSpec blocks membership changes while the spec is invalid, because they would require a new member
-// configuration. Earlier stages still maintain the pods and volumes, and existing members keep their current
-// configuration.
+// haltIfSpecInvalid blocks membership changes while the spec is invalid, because they would require a new
+// member configuration. Earlier stages still maintain the pods and volumes, and existing members keep their
+// current configuration.
 func invalidSpec(w *State) *Decision {
 	if w.SpecError == "" {
 		return nil
@@ -146,7 +146,7 @@ func invalidSpec(w *State) *Decision {
 	return w.waitWithTimeout(opSetup, -1, 0, ReasonConfigInvalid, "%s", w.SpecError)
 }
 
-// health reports the first unhealthy member.
+// reportUnhealthyMember reports the first unhealthy member.
 func health(w *State) *Decision {
 	m, ok := w.firstUnhealthy(-1)
 	if !ok {

@@ -2,8 +2,9 @@ package cluster
 
 import "metastore.io/metastore/api/v1alpha1"
 
-// ownedObjects applies the owned objects other than the StatefulSet, ending with the members' ConfigMap. Pods
-// read the ConfigMap at startup, so it must be written before any pod that needs it is created.
+// planOwnedObjectUpdates applies the owned objects other than the StatefulSet, ending with the members'
+// ConfigMap. Pods read the ConfigMap at startup, so it must be written before any pod that needs it is
+// created.
 func ownedObjects(w *State) *Decision {
 	if len(w.ObjectsToApply) > 0 {
 		s := step(ApplyObject, -1)
@@ -18,7 +19,7 @@ func ownedObjects(w *State) *Decision {
 	return nil
 }
 
-// statefulSet creates the StatefulSet, keeps its pod template up to date, and ensures that it has enough
+// planStatefulSet creates the StatefulSet, keeps its pod template up to date, and ensures that it has enough
 // replicas for the existing members. Scaling is left to the stages that change the membership.
 func statefulSet(w *State) *Decision {
 	switch {
@@ -42,8 +43,9 @@ func statefulSet(w *State) *Decision {
 	return nil
 }
 
-// membershipOperation returns the membership change that the status last reported, or opSetup if there is
-// none. The ConfigMap is rewritten in the middle of such a change, and that step is reported as part of it.
+// membershipOperation returns the membership change that the status last reported, or opReconcileObjects if
+// there is none. The ConfigMap is rewritten in the middle of such a change, and that step is reported as part
+// of it.
 func (w *State) membershipOperation() (op v1alpha1.OperationType, ordinal int) {
 	switch w.Operation.Type {
 	case opBootstrap, opScaleOut, opScaleIn, opReplace:
@@ -79,7 +81,7 @@ func (w *State) createStatefulSet() *Decision {
 }
 
 // neededReplicas returns the number of replicas that the known members require, in case someone else scaled
-// the StatefulSet down. A learner that has never started is not counted, because the learners stage creates
+// the StatefulSet down. A learner that has never started is not counted, because planLearnerPromotion creates
 // its pod. A cluster that is not bootstrapped yet needs one replica.
 func (w *State) neededReplicas() int {
 	n := 0
@@ -103,9 +105,9 @@ func applyStatefulSetStep(replicas int) Step {
 	return s
 }
 
-// volumeSizes expands the existing PVCs and then updates the volume claim template. It runs before every
-// stage that waits for healthy members, so that a full volume can be expanded. If the storage class does not
-// allow expansion, the problem is reported and later stages continue.
+// planVolumeExpansion expands the existing PVCs and then updates the volume claim template. It runs before
+// every stage that waits for healthy members, so that a full volume can be expanded. If the storage class
+// does not allow expansion, the problem is reported and later stages continue.
 //
 // Changing the template requires recreating the StatefulSet. That is deferred while a new StatefulSet could
 // not be created, because lost pods must still be replaced.

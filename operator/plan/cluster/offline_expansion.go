@@ -9,9 +9,9 @@ import (
 // the old one is gone. The operator therefore holds the old pod object with a finalizer, its containers
 // stopped, until the volume has been expanded.
 
-// heldPods removes the finalizer from pods that no longer need to be held for offline expansion. This stage
-// runs before anything the user can request, because a pod with a finalizer would block deletion of the
-// namespace forever.
+// planPodFinalizerRemoval removes the finalizer from pods that no longer need to be held for offline
+// expansion. This stage runs before anything the user can request, because a pod with a finalizer would block
+// deletion of the namespace forever.
 func heldPods(w *State) *Decision {
 	for _, ordinal := range sortedOrdinals(w.Pods) {
 		p := w.Pods[ordinal]
@@ -27,8 +27,8 @@ func heldPods(w *State) *Decision {
 	return nil
 }
 
-// postponeExpansion cancels the offline expansion restart of every member that is needed for something more
-// urgent.
+// postponeOfflineExpansion cancels the offline expansion restart of every member that is needed for something
+// more urgent.
 func (w *State) postponeExpansion() {
 	w.Pods = maps.Clone(w.Pods)
 	for ordinal, p := range w.Pods {
@@ -39,8 +39,8 @@ func (w *State) postponeExpansion() {
 	}
 }
 
-// mustKeepRunning reports whether a member is needed now and must not be stopped for offline expansion. A
-// member with a full volume cannot contribute to quorum anyway.
+// memberMustKeepRunning reports whether a member is needed now and must not be stopped for offline expansion.
+// A member with a full volume cannot contribute to quorum anyway.
 func (w *State) mustKeepRunning(ordinal int) bool {
 	if w.Recovery != nil || w.Restore != nil || w.StatefulSet == nil || w.StatefulSet.ClaimTemplateDiffers {
 		return true // a recreated StatefulSet would not adopt terminating pods
@@ -49,7 +49,7 @@ func (w *State) mustKeepRunning(ordinal int) bool {
 	return !w.MembershipKnown && othersUnready && w.Pods[ordinal].ExitCode != ExitVolumeFull
 }
 
-// deletePod returns the next step for restarting a pod. If the pod's volume needs offline expansion, the
+// deletePodStep returns the next step for restarting a pod. If the pod's volume needs offline expansion, the
 // finalizer is added before the pod is deleted.
 func (w *State) deletePod(ordinal int) Step {
 	if p := w.Pods[ordinal]; p.NeedsRestart == RestartForOfflineExpansion && !p.Held {

@@ -9,7 +9,7 @@ import (
 
 func sortedOrdinals[V any](m map[int]V) []int { return slices.Sorted(maps.Keys(m)) }
 
-// member returns the member at the given ordinal.
+// memberAt returns the member at the given ordinal.
 func (w *State) member(ordinal int) (Member, bool) {
 	for _, m := range w.Members {
 		if m.Ordinal == ordinal {
@@ -61,8 +61,8 @@ func (w *State) countVoters(except int) (all, healthy int) {
 	return all, healthy
 }
 
-// firstUnhealthy returns the unhealthy member with the lowest ordinal. It skips the
-// ordinal except (-1 for none).
+// firstUnhealthyMember returns the unhealthy member with the lowest ordinal. It skips the ordinal except (-1
+// for none).
 func (w *State) firstUnhealthy(except int) (Member, bool) {
 	members := slices.SortedFunc(slices.Values(w.Members), func(a, b Member) int { return cmp.Compare(a.Ordinal, b.Ordinal) })
 	for _, m := range members {
@@ -81,17 +81,17 @@ func boolToInt(b bool) int {
 	return 0
 }
 
-// majority returns the quorum size for n voters.
+// quorumSize returns the quorum size for n voters.
 func majority(n int) int { return n/2 + 1 }
 
-// outdated reports whether a pod must be recreated from the current template.
+// isPodOutdated reports whether a pod must be recreated from the current template.
 func (w *State) outdated(p Pod) bool {
 	return p.NeedsRestart != "" || w.StatefulSet.Revision != "" && p.Revision != w.StatefulSet.Revision
 }
 
-// podsOnDeletedNodes force-deletes pods whose Node object no longer exists, because no kubelet is left to run
-// them or confirm their termination. It never force-deletes pods on a node that is only unreachable, which
-// may return with its member still running.
+// planPodsOnDeletedNodes force-deletes pods whose Node object no longer exists, because no kubelet is left to
+// run them or confirm their termination. It never force-deletes pods on a node that is only unreachable,
+// which may return with its member still running.
 func podsOnDeletedNodes(w *State) *Decision {
 	for _, ordinal := range sortedOrdinals(w.Pods) {
 		if p := w.Pods[ordinal]; p.NodeGone && !p.Ready && !w.protectsLastCopy(ordinal) {
@@ -129,9 +129,9 @@ func (w *State) shouldKeepOldPod(old Pod) bool {
 	return false
 }
 
-// brokenPods replaces outdated pods that are broken: first those that are not running, then those that run
-// but have been unready and unresponsive for a while. It does not require quorum, because a broken revision
-// must never block the rollout of its own fix.
+// planBrokenPodReplacement replaces outdated pods that are broken: first those that are not running, then
+// those that run but have been unready and unresponsive for a while. It does not require quorum, because a
+// broken revision must never block the rollout of its own fix.
 //
 // Until the new revision has proven that it runs, pods that were once ready are not replaced. Such a pod may
 // only be missing quorum, or its node may be starting.

@@ -1,7 +1,7 @@
 package cluster
 
-// nameConflicts blocks all later stages if objects that the operator does not own have names that the cluster
-// needs.
+// haltOnNameConflicts blocks all later stages if objects that the operator does not own have names that the
+// cluster needs.
 func nameConflicts(w *State) *Decision {
 	if w.NameConflicts == "" {
 		return nil
@@ -9,8 +9,9 @@ func nameConflicts(w *State) *Decision {
 	return w.waitWithTimeout(opSetup, -1, 0, ReasonNameTaken, "%s", w.NameConflicts)
 }
 
-// leftovers waits until Kubernetes has garbage collected the objects of a previous cluster with the same
-// name. Members that started with that ConfigMap and those volumes would lose them while running.
+// awaitPreviousClusterCleanup waits until Kubernetes has garbage collected the objects of a previous cluster
+// with the same name. Members that started with that ConfigMap and those volumes would lose them while
+// running.
 func leftovers(w *State) *Decision {
 	if w.Leftover == "" {
 		return nil
@@ -19,8 +20,8 @@ func leftovers(w *State) *Decision {
 		"waiting for Kubernetes to delete %s, which belongs to a previous cluster with the same name", w.Leftover)
 }
 
-// externalProblems reports problems that only the user can fix. It does not block later stages, and the next
-// reconcile notices when a problem is resolved.
+// reportExternalProblems reports problems that only the user can fix. It does not block later stages, and the
+// next reconcile notices when a problem is resolved.
 func externalProblems(w *State, blocked *[]Blocked) *stageResult {
 	for _, ordinal := range sortedOrdinals(w.Volumes) {
 		if v := w.Volumes[ordinal]; v.Unbound && v.StorageClassError != "" && !v.Terminating {

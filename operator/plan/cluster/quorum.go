@@ -2,11 +2,11 @@ package cluster
 
 import "time"
 
-// AnnotationCluster is the PVC annotation with the ID of the cluster whose data the volume holds.
+// AnnotationClusterID is the PVC annotation with the ID of the cluster whose data the volume holds.
 const AnnotationCluster = "metastore.io/cluster-id"
 
-// quorum blocks all later stages while the membership is unknown. A missing response proves nothing about a
-// member, so no member is added or removed.
+// awaitQuorum blocks all later stages while the membership is unknown. A missing response proves nothing
+// about a member, so no member is added or removed.
 func quorum(w *State) *Decision {
 	if w.MembershipKnown {
 		return nil
@@ -62,8 +62,8 @@ func (w *State) awaitFirstMember() *Decision {
 		"the first member is starting%s", p.statusSuffix())
 }
 
-// statusSuffix returns the state of the pod's container as a suffix for a message, including the kubelet's
-// reason if the container is not running.
+// statusMessageSuffix returns the state of the pod's container as a suffix for a message, including the
+// kubelet's reason if the container is not running.
 func (p Pod) statusSuffix() string {
 	switch {
 	case p.WaitingReason != "":
@@ -74,8 +74,8 @@ func (p Pod) statusSuffix() string {
 	return ""
 }
 
-// foreignMembers reports members that the operator did not add. They are never removed and keep their vote.
-// The cluster is not scaled while one exists, because the operator cannot tell whether it is healthy.
+// reportUnmanagedMembers reports members that the operator did not add. They are never removed and keep their
+// vote. The cluster is not scaled while one exists, because the operator cannot tell whether it is healthy.
 func foreignMembers(w *State, blocked *[]Blocked) *stageResult {
 	for _, m := range w.Members {
 		if m.Ordinal < 0 {

@@ -10,40 +10,41 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// Survivor is the Raft state that a member reports while the cluster has no quorum.
+// SurvivorRaftState is the Raft state that a member reports while the cluster has no quorum.
 type Survivor struct {
 	Member MemberID
-	// LogTerm and LogIndex identify the last entry in the member's Raft log. Every acknowledged entry is in
-	// the logs of a majority, so the surviving member with the most up-to-date log has the most acknowledged
-	// entries. The commit index is a weaker signal, because it lags behind.
+	// LastLogTerm and LastLogIndex identify the last entry in the member's Raft log. Every acknowledged entry
+	// is in the logs of a majority, so the surviving member with the most up-to-date log has the most
+	// acknowledged entries. The commit index is a weaker signal, because it lags behind.
 	LogTerm, LogIndex uint64
 	CommitIndex       uint64
-	// OtherLogs holds the last log entry of each additional Raft group, by group ID; LogTerm and LogIndex
-	// describe group 1. OtherLogs is nil if the member runs an older version that does not report it.
+	// LastEntryByGroupID holds the last log entry of each additional Raft group, by group ID; LastLogTerm and
+	// LastLogIndex describe group 1. LastEntryByGroupID is nil if the member runs an older version that does
+	// not report it.
 	OtherLogs map[int]LogEnd
 }
 
-// LogEnd identifies the last entry of a Raft log.
+// RaftLogPosition identifies the last entry of a Raft log.
 type LogEnd struct{ Term, Index uint64 }
 
-// Recovery is a quorum recovery in progress, as recorded on the survivor's PVC.
+// QuorumRecovery is a quorum recovery in progress, as recorded on the survivor's PVC.
 type Recovery struct {
 	Ordinal int
 	// ID identifies the recovery. The survivor persists it with its data.
 	ID string
 }
 
-// Candidate describes a member at the start of a quorum recovery.
+// RecoveryCandidate describes a member at the start of a quorum recovery.
 type Candidate struct {
 	Ordinal    int
 	Responsive bool
 	Survivor
-	// LossReason is the reason why the member is permanently lost or cannot restart, or empty if it may come
-	// back.
+	// MemberLostReason is the reason why the member is permanently lost or cannot restart, or empty if it may
+	// come back.
 	LossReason string
 }
 
-// Candidates returns every member that the cluster had, ordered by ordinal.
+// RecoveryCandidates returns every member that the cluster had, ordered by ordinal.
 func Candidates(w State) []Candidate {
 	var out []Candidate
 	for ordinal := range w.inferredReplicas() {
@@ -69,10 +70,10 @@ func (w *State) DataLost() bool {
 
 // QuorumLoss summarizes the state of the members of a cluster that has no quorum.
 type QuorumLoss struct {
-	// Members is the total. Lost members are known to have no data. Unresponsive members may still have
-	// theirs.
+	// MemberCount is the total. LostMemberCount counts the members known to have no data, and
+	// UnresponsiveMemberCount those that may still have theirs.
 	Members, Lost, Unresponsive int
-	// Survivor is the ordinal that a recovery would force a new cluster from, or -1 if no recovery is
+	// SurvivorOrdinal is the ordinal that a recovery would force a new cluster from, or -1 if no recovery is
 	// possible.
 	Survivor int
 }
@@ -98,7 +99,7 @@ func countResponsive(all []Candidate) int {
 	return n
 }
 
-// countLost returns the number of members that cannot come back.
+// countLostMembers returns the number of members that cannot come back.
 func countLost(all []Candidate) int {
 	n := 0
 	for _, c := range all {
@@ -115,9 +116,9 @@ func (s Survivor) RecoveryID() string {
 	return fmt.Sprintf("term-%d-index-%d", s.LogTerm, s.LogIndex)
 }
 
-// bestCandidate returns the member to force a new cluster from, and the Raft groups in which other members
-// have newer entries. If every member is behind in some group, it picks the one with the most up-to-date log
-// in group 1. ok is false if no member responds.
+// bestRecoveryCandidate returns the member to force a new cluster from, and the Raft groups in which other
+// members have newer entries. If every member is behind in some group, it picks the one with the most
+// up-to-date log in group 1. ok is false if no member responds.
 func bestCandidate(all []Candidate) (best Candidate, behind []int, ok bool) {
 	eligible := slices.DeleteFunc(slices.Clone(all), func(c Candidate) bool { return !c.Responsive || c.LossReason != "" })
 	for _, c := range eligible {
@@ -130,7 +131,7 @@ func bestCandidate(all []Candidate) (best Candidate, behind []int, ok bool) {
 	return best, behind, ok
 }
 
-// logEnd returns the last entry of the member's log for a Raft group.
+// lastLogPosition returns the last entry of the member's log for a Raft group.
 func (s Survivor) logEnd(group int) LogEnd {
 	if group == 1 {
 		return LogEnd{s.LogTerm, s.LogIndex}
@@ -142,8 +143,8 @@ func (e LogEnd) compare(o LogEnd) int {
 	return cmp.Or(cmp.Compare(e.Term, o.Term), cmp.Compare(e.Index, o.Index))
 }
 
-// laggingGroups returns the sorted IDs of the Raft groups in which another candidate has newer entries.
-// Members that run an older version are compared only in group 1; see membersWithoutGroupLogs.
+// laggingGroupIDs returns the sorted IDs of the Raft groups in which another candidate has newer entries.
+// Members that run an older version are compared only in group 1; see membersNotReportingGroupLogs.
 func (s Survivor) laggingGroups(all []Candidate) []int {
 	behind := map[int]bool{}
 	for _, o := range all {
@@ -159,8 +160,8 @@ func (s Survivor) laggingGroups(all []Candidate) []int {
 	return slices.Sorted(maps.Keys(behind))
 }
 
-// membersWithoutGroupLogs returns the ordinals of the candidates that do not report their logs for additional
-// Raft groups, or nil if the cluster has no such groups.
+// membersNotReportingGroupLogs returns the ordinals of the candidates that do not report their logs for
+// additional Raft groups, or nil if the cluster has no such groups.
 func membersWithoutGroupLogs(all []Candidate) (unreported []int) {
 	hasOtherGroups := false
 	for _, c := range all {
@@ -175,10 +176,11 @@ func membersWithoutGroupLogs(all []Candidate) (unreported []int) {
 	return unreported
 }
 
-// beginRecovery decides whether to force a new cluster from a surviving member. Doing so loses the writes
-// that only the lost members had, so the user must approve it: either once with an annotation, or in the spec
-// for the case that too many members are known to be lost. The spec does not cover members that are only
-// unresponsive. They may be running where the operator cannot reach them, which would cause a split brain.
+// beginQuorumRecovery decides whether to force a new cluster from a surviving member. Doing so loses the
+// writes that only the lost members had, so the user must approve it: either once with an annotation, or in
+// the spec for the case that too many members are known to be lost. The spec does not cover members that are
+// only unresponsive. They may be running where the operator cannot reach them, which would cause a split
+// brain.
 func (w *State) beginRecovery() *Decision {
 	all := Candidates(*w)
 	members, responsive, lost := len(all), countResponsive(all), countLost(all)
@@ -221,8 +223,8 @@ func (w *State) beginRecovery() *Decision {
 	return act(opRecover, survivor.Ordinal, s, ReasonQuorumLost, "%s; forcing a new cluster from it", summary)
 }
 
-// usedApprovalSuffix returns a message suffix that explains why the user's approval has no effect, or "" if
-// no used approval is set.
+// usedApprovalMessageSuffix returns a message suffix that explains why the user's approval has no effect, or
+// "" if no used approval is set.
 func (w *State) usedApprovalSuffix() string {
 	if !w.ApprovalUsed {
 		return ""
@@ -230,10 +232,10 @@ func (w *State) usedApprovalSuffix() string {
 	return fmt.Sprintf("; the value of the annotation %s was already used: to force a new cluster from the responding members, set it to %s", v1alpha1.AnnotationRecoverQuorum, w.NextApproval)
 }
 
-// quorumRecovery continues a recovery that has started. It first stops all pods, so that no member of the old
-// cluster runs while the new one is formed. It then configures the survivor to force a new cluster and starts
-// its pod. The survivor permanently records the removal of the other members. Once it serves, the other
-// ordinals have no member and get new members on new volumes.
+// planQuorumRecovery continues a recovery that has started. It first stops all pods, so that no member of the
+// old cluster runs while the new one is formed. It then configures the survivor to force a new cluster and
+// starts its pod. The survivor permanently records the removal of the other members. Once it serves, the
+// other ordinals have no member and get new members on new volumes.
 //
 // The recovery ends early if the old quorum returns and is stable.
 func quorumRecovery(w *State) *Decision {
@@ -274,7 +276,7 @@ func (w *State) quorumIsStable() bool {
 	return stable >= majority(voters)
 }
 
-// dropApproval removes the user's recovery approval once it is no longer needed.
+// removeRecoveryApproval removes the user's recovery approval once it is no longer needed.
 func (w *State) dropApproval() *Decision {
 	if !w.RecoveryApproved || !w.MembershipKnown {
 		return nil
@@ -305,8 +307,8 @@ func (w *State) stopAllPods(op v1alpha1.OperationType, reason, purpose string) *
 	return w.waitWithTimeout(op, ordinals[0], w.Limits.ObjectTimeout, "PodTerminating", "waiting for pod %d to terminate", ordinals[0])
 }
 
-// startSurvivor starts the survivor and waits for it to serve. If the pod runs for a while without serving,
-// it is restarted, because it may have started with a stale ConfigMap.
+// startSurvivingMember starts the survivor and waits for it to serve. If the pod runs for a while without
+// serving, it is restarted, because it may have started with a stale ConfigMap.
 func (w *State) startSurvivor(ordinal int) *Decision {
 	if w.StatefulSet == nil || w.StatefulSet.Replicas != ordinal+1 {
 		return act(opRecover, ordinal, applyStatefulSetStep(ordinal+1), "SettingsWritten", "forcing a new cluster from member %d", ordinal)
@@ -323,7 +325,7 @@ func (w *State) startSurvivor(ordinal int) *Decision {
 	return wait(opRecover, ordinal, p.CreatedAt.Add(w.Limits.StartTimeout), ReasonMemberStarting, "forcing a new cluster from member %d%s", ordinal, p.statusSuffix())
 }
 
-// gracePeriod returns the grace period from the spec, or fallback if the spec sets none.
+// repairGracePeriodOr returns the grace period from the spec, or fallback if the spec sets none.
 func (w *State) gracePeriod(fallback time.Duration) time.Duration {
 	if g := w.Spec.Repair.Grace; g > 0 {
 		return g

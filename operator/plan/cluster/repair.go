@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// dataFailure returns the reason why a member can never serve again with its current data, or "" if there is
-// no evidence of that.
+// dataFailureReason returns the reason why a member can never serve again with its current data, or "" if
+// there is no evidence of that.
 func dataFailure(p Pod, v Volume) string {
 	if v.Lost || v.NodeGone {
 		return ReasonVolumeLost
@@ -22,8 +22,8 @@ func dataFailure(p Pod, v Volume) string {
 	return ""
 }
 
-// startupBlocker returns the reason why a member with intact data cannot start, or "". Such a member must not
-// be replaced: it needs time or manual intervention.
+// startupBlockerReason returns the reason why a member with intact data cannot start, or "". Such a member
+// must not be replaced: it needs time or manual intervention.
 func startupBlocker(p Pod) string {
 	switch p.ExitCode {
 	case exitFormatNewer:
@@ -53,9 +53,10 @@ func describeFailure(ordinal int, reason string) string {
 	return fmt.Sprintf(format, ordinal)
 }
 
-// repair starts replacing a voter that has lost its data by removing it from the membership. Later reconciles
-// find an ordinal without a member, delete its PVC and add a learner (see ordinalsWithoutMember). If only a
-// pod or a node is gone, the StatefulSet controller brings the member back.
+// planVoterReplacement starts replacing a voter that has lost its data by removing it from the membership.
+// Later reconciles find an ordinal without a member, delete its PVC and add a learner (see
+// planOrdinalsWithoutMember). If only a pod or a node is gone, the StatefulSet controller brings the member
+// back.
 func repair(w *State) *Decision {
 	for _, m := range w.Members {
 		p, v := w.Pods[m.Ordinal], w.Volumes[m.Ordinal]

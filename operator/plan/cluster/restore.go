@@ -18,19 +18,19 @@ const (
 	RestoreServing RestorePhase = "Serving"
 )
 
-// Restore is a restore in progress, as recorded on the first member's PVC.
+// ActiveRestore is a restore in progress, as recorded on the first member's PVC.
 type Restore struct {
 	// Name is the name of the MetaStoreRestore.
 	Name  string
 	Phase RestorePhase
-	// RevisionBefore is the highest revision observed before the restore. The restored cluster must start
+	// PreRestoreRevision is the highest revision observed before the restore. The restored cluster must start
 	// above it.
 	RevisionBefore int64
-	// Orphaned is true if the MetaStoreRestore no longer exists.
+	// RestoreObjectDeleted is true if the MetaStoreRestore no longer exists.
 	Orphaned bool
 }
 
-// seedOrdinal is the ordinal of the first member, which a restore writes to and which starts alone.
+// firstMemberOrdinal is the ordinal of the first member, which a restore writes to and which starts alone.
 const seedOrdinal = 0
 
 // runsRestoredData reports whether the first member is starting from restored data or serving it. The cluster
@@ -39,14 +39,14 @@ func (w *State) runsRestoredData() bool {
 	return w.Restore != nil && (w.Restore.Phase == RestoreStarting || w.Restore.Phase == RestoreServing)
 }
 
-// unusableForRollback reports whether a restore in progress may discard the data of an ordinal. That is the
-// case if no member can start from the data, so that it would be useless for rolling back the restore.
+// dataUnusableForRollback reports whether a restore in progress may discard the data of an ordinal. That is
+// the case if no member can start from the data, so that it would be useless for rolling back the restore.
 func (w *State) unusableForRollback(ordinal int) bool {
 	cause := dataFailure(w.Pods[ordinal], w.Volumes[ordinal])
 	return w.Restore != nil && cause != "" && cause != ReasonDataForeign
 }
 
-// restoring performs the cluster controller's part of a restore: it stops all members and then starts the
+// planRestore performs the cluster controller's part of a restore: it stops all members and then starts the
 // first one alone. Nothing else is changed until the old data is deleted. The other members' volumes are kept
 // in case the restore is rolled back. After the restore they are volumes without a member, as after a quorum
 // recovery.
@@ -81,7 +81,7 @@ func restoring(w *State) *Decision {
 			"restore %s to delete the old data", seedOrdinal, r.Name)
 	}
 	if !w.MembershipKnown {
-		return nil // it starts like any first member, and awaitRestored reports the wait
+		return nil // the member starts like any first member, and awaitRestored reports the wait
 	}
 	if m, ok := w.member(seedOrdinal); !ok || !m.Responsive || len(w.Members) > 1 {
 		return w.waitWithTimeout(opRestore, seedOrdinal, w.Limits.StartTimeout, ReasonMemberStarting, "the restored member %d is not serving yet, but "+
@@ -124,7 +124,7 @@ func (w *State) awaitBootstrapRestore() *Decision {
 		"waiting for MetaStoreRestore %s to write the volume of member %d", w.Spec.BootstrapRestore, seedOrdinal)
 }
 
-// awaitRestored waits for the first member of a restored cluster. The restore controller enforces the
+// awaitRestoredMember waits for the first member of a restored cluster. The restore controller enforces the
 // timeout, and rolls back to the old data when it expires.
 func (w *State) awaitRestored() *Decision {
 	p, ok := w.Pods[seedOrdinal]

@@ -7,17 +7,18 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// rollingUpdate restarts working but outdated pods one at a time: unready members first, then followers, and
-// the leader last, after transferring its leadership. Broken pods are replaced out of order; see brokenPods.
+// planRollingUpdate restarts working but outdated pods one at a time: unready members first, then followers,
+// and the leader last, after transferring its leadership. Broken pods are replaced out of order; see
+// planBrokenPodReplacement.
 //
-// With the OnDelete strategy, the stage only takes the pre-update backup, and the user restarts the pods.
+// If the update strategy leaves restarts to the user, the stage only takes the pre-update backup.
 func rollingUpdate(w *State) *Decision {
 	stale := w.restartOrder()
 	if len(stale) == 0 {
 		return nil
 	}
 	if _, ok := w.member(w.StatefulSet.Replicas); ok && w.stoppedForRemoval(w.StatefulSet.Replicas) {
-		return nil // finish that removal first: with its pod down, no other pod can be spared
+		return nil // finish the scale-down first: one pod is already stopped, so stopping another could lose quorum
 	}
 	m := stale[0]
 	if d := w.awaitUpdateBackup(m); d != nil || w.Spec.OnDelete {
@@ -45,7 +46,7 @@ func (w *State) restartReason(ordinal int) string {
 	return "has an outdated revision"
 }
 
-// restartOrder returns the members whose pods need a restart, in the order to restart them.
+// membersInRestartOrder returns the members whose pods need a restart, in the order to restart them.
 func (w *State) restartOrder() []Member {
 	var out []Member
 	for _, m := range w.Members {
@@ -59,7 +60,7 @@ func (w *State) restartOrder() []Member {
 	return out
 }
 
-// restartRank orders the restarts: 0 for unhealthy members, 1 for followers, 2 for the leader.
+// restartPriority orders the restarts: 0 for unhealthy members, 1 for followers, 2 for the leader.
 func (w *State) restartRank(m Member) int {
 	switch {
 	case m.Leader:
@@ -70,9 +71,10 @@ func (w *State) restartRank(m Member) int {
 	return 1
 }
 
-// awaitRejoin waits for the members that have been or are being restarted: the next member is stopped only
-// after the previous one is ready and caught up. It does not wait for a pod that is stuck terminating on an
-// unreachable node. awaitQuorumWithout decides whether the rollout can continue without that member.
+// awaitRestartedMembers waits for the members that have been or are being restarted: the next member is
+// stopped only after the previous one is ready and caught up. It does not wait for a pod that is stuck
+// terminating on an unreachable node. awaitQuorumWithout decides whether the rollout can continue without
+// that member.
 func (w *State) awaitRejoin() *Decision {
 	for _, m := range w.Members {
 		if m.Learner || m.Ordinal < 0 || m.Ordinal >= w.StatefulSet.Replicas {
@@ -134,7 +136,7 @@ func (w *State) transferLeadership(op v1alpha1.OperationType, leader Member) *De
 	return act(op, leader.Ordinal, s, "LeaderLast", "transferring leadership from member %d to member %d", leader.Ordinal, best.Ordinal)
 }
 
-// compareTransferees orders the candidates for a leadership transfer, best first.
+// compareLeaderCandidates orders the candidates for a leadership transfer, best first.
 func (w *State) compareTransferees(a, b Member) int {
 	return cmp.Or(
 		cmp.Compare(boolToInt(w.outdated(w.Pods[a.Ordinal])), boolToInt(w.outdated(w.Pods[b.Ordinal]))),

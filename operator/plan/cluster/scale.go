@@ -1,8 +1,8 @@
 package cluster
 
-// scale adds or removes one member. The cluster scales up only while all members are healthy, and scales down
-// from the highest ordinal. The member being removed need not be healthy, because removing a dead voter never
-// endangers quorum.
+// planScaling adds or removes one member. The cluster scales up only while all members are healthy, and
+// scales down from the highest ordinal. The member being removed need not be healthy, because removing a dead
+// voter never endangers quorum.
 func scale(w *State) *Decision {
 	n := len(w.Members)
 	if n == w.Spec.Replicas {
@@ -54,15 +54,15 @@ func (w *State) scaleIn(highest Member) *Decision {
 // survivesScaleDown reports whether m is within the desired number of replicas.
 func (w *State) survivesScaleDown(m Member) bool { return m.Ordinal < w.Spec.Replicas }
 
-// canRemove reports whether m can be removed without costing the remaining members their quorum.
+// canRemoveMember reports whether m can be removed without costing the remaining members their quorum.
 func (w *State) canRemove(m Member) bool {
 	all, healthy := w.countVoters(m.Ordinal)
 	return m.Learner || w.unhealthyReason(m) != "" || healthy >= majority(all-1)
 }
 
-// stopBeforeRemoval stops the pod with the highest ordinal before its member is removed. The member therefore
-// still belongs to the cluster during its graceful shutdown, learns the results of the requests that it
-// forwarded, and can respond to them.
+// stopMemberBeforeRemoval stops the pod with the highest ordinal before its member is removed. The member
+// therefore still belongs to the cluster during its graceful shutdown, learns the results of the requests
+// that it forwarded, and can respond to them.
 //
 // If the others have no quorum without the member, its vote is needed to commit the removal, so it is stopped
 // afterwards. A member that is unhealthy or does not stop in time is removed anyway.
@@ -85,9 +85,9 @@ func (w *State) stopBeforeRemoval(highest Member) *Decision {
 	return d
 }
 
-// stoppedForRemoval reports whether the member at ordinal was stopped because a scale-down is about to remove
-// it. Its pod is recreated if the scale-down is canceled, or if a remaining member becomes unhealthy in the
-// meantime.
+// memberStoppedForRemoval reports whether the member at ordinal was stopped because a scale-down is about to
+// remove it. Its pod is recreated if the scale-down is canceled, or if a remaining member becomes unhealthy
+// in the meantime.
 func (w *State) stoppedForRemoval(ordinal int) bool {
 	m, anyUnhealthy := w.firstUnhealthy(ordinal)
 	return w.MembershipKnown && !(anyUnhealthy && w.survivesScaleDown(m)) && ordinal == w.StatefulSet.Replicas && len(w.Members) > max(2, w.Spec.Replicas)

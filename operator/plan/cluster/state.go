@@ -33,23 +33,23 @@ type State struct {
 	// NamespaceDeleting is true if the cluster's namespace is terminating, so that no objects can be created
 	// in it. It is looked up only when a backup or a volume depends on it.
 	NamespaceDeleting bool
-	// ObjectsToApply names the owned objects that are missing or out of date, in the order to apply them. It
-	// does not include the StatefulSet and the members' ConfigMap.
+	// ObjectNamesToApply names the owned objects that are missing or out of date, in the order to apply them.
+	// It does not include the StatefulSet and the members' ConfigMap.
 	ObjectsToApply []string
-	// NameConflicts is a message about objects that the operator does not own but whose names the members
-	// need. It is empty if there are none.
+	// NameConflictMessage is a message about objects that the operator does not own but whose names the
+	// members need. It is empty if there are none.
 	NameConflicts string
-	// Leftover is the "Kind/name" of an object of a previous cluster with the same name that Kubernetes has
-	// not garbage collected yet, or empty if there is none.
+	// PreviousClusterObjectName is the "Kind/name" of an object of a previous cluster with the same name that
+	// Kubernetes has not garbage collected yet, or empty if there is none.
 	Leftover string
-	// ContestedObjects has one message for each object whose changes someone else keeps reverting. These
-	// objects are temporarily not treated as out of date.
+	// RevertedObjectMessages has one message for each object whose changes someone else keeps reverting.
+	// These objects are temporarily not treated as out of date.
 	ContestedObjects []string
 	// ConfigMapDiffers is true if the members' ConfigMap differs from MemberConfigs.
 	ConfigMapDiffers bool
 	// StatefulSet is nil if the StatefulSet does not exist.
 	StatefulSet *StatefulSet
-	// Pods and Volumes are keyed by ordinal. They include ordinals beyond
+	// PodsByOrdinal and VolumesByOrdinal are keyed by ordinal. They include ordinals beyond
 	// StatefulSet.Replicas.
 	Pods    map[int]Pod
 	Volumes map[int]Volume
@@ -62,49 +62,50 @@ type State struct {
 	// ClusterID is the ID of the cluster that Members belongs to. StatusClusterID is the ID recorded in the
 	// status, or 0 if there is none.
 	ClusterID, StatusClusterID uint64
-	// ForeignResponses is true if the responses came from members of another cluster. See
-	// DropForeignResponses.
+	// OtherClusterResponded is true if the responses came from members of another cluster. See
+	// DropOtherClusterResponses.
 	ForeignResponses bool
 	// Alarms is valid only if MembershipKnown is true.
 	Alarms []Alarm
-	// Survivors holds, by ordinal, the responding members whose identity matches the one recorded on their
-	// PVC. It is consulted only while there is no quorum.
+	// SurvivorsByOrdinal holds, by ordinal, the responding members whose identity matches the one recorded on
+	// their PVC. It is consulted only while there is no quorum.
 	Survivors map[int]Survivor
-	// RecoveryApproved is true if the user has approved forcing a new cluster from a surviving member.
+	// QuorumRecoveryApproved is true if the user has approved forcing a new cluster from a surviving member.
 	RecoveryApproved bool
-	// NextApproval is the annotation value that would approve a recovery. ApprovalUsed is true if the
-	// annotation's current value was already used.
+	// NextRecoveryApprovalValue is the annotation value that would approve a recovery. RecoveryApprovalUsed
+	// is true if the annotation's current value was already used.
 	NextApproval string
 	ApprovalUsed bool
-	// Recovery is the quorum recovery in progress, or nil.
+	// ActiveRecovery is the quorum recovery in progress, or nil.
 	Recovery *Recovery
-	// Restore is the restore in progress, or nil.
+	// ActiveRestore is the restore in progress, or nil.
 	Restore *Restore
-	// RestoreFailure is the failure message of the restore in spec.bootstrap, or empty if it has not failed.
+	// BootstrapRestoreError is the failure message of the restore in spec.bootstrap, or empty if it has not
+	// failed.
 	RestoreFailure string
-	// HasOldData is true if the cluster should bootstrap from a restore, but its volumes hold the data of a
-	// previous cluster with the same name.
+	// HasPreviousClusterData is true if the cluster should bootstrap from a restore, but its volumes hold the
+	// data of a previous cluster with the same name.
 	HasOldData bool
-	// Restored is true if the cluster's data comes from a restore. Volumes with a different cluster token
-	// then hold the data from before the restore.
+	// DataComesFromRestore is true if the cluster's data comes from a restore. Volumes with a different
+	// cluster token then hold the data from before the restore.
 	Restored bool
 	// StorageClassError explains that the storage class in the spec does not exist and how to fix that, or is
 	// empty if it exists. It is looked up only when a volume has a different class.
 	StorageClassError string
-	// Revision is the highest key-value revision that a responding member has reported.
+	// HighestRevision is the highest key-value revision that a responding member has reported.
 	Revision int64
 	// ConfiguredRecoveryID is the recovery ID in the members' ConfigMap, or empty if the ConfigMap requests
 	// no recovery.
 	ConfiguredRecoveryID string
 	// HasFinalizer is true if the MetaStoreCluster has the operator's finalizer.
 	HasFinalizer bool
-	// FinalBackup must complete before the cluster is deleted, and UpdateBackup before the members get a new
-	// image. Each is nil if no such backup is required.
+	// FinalBackup must complete before the cluster is deleted, and PreUpdateBackup before the members get a
+	// new image. Each is nil if no such backup is required.
 	FinalBackup, UpdateBackup *Backup
 	// KeyspaceBackups lists the keyspaces that need the cluster for a final backup.
 	KeyspaceBackups KeyspaceBackups
-	// Operation is the current operation as last reported in the status. Losing it only resets the start time
-	// of a wait.
+	// CurrentOperation is the current operation as last reported in the status. Losing it only resets the
+	// start time of a wait.
 	Operation Operation
 }
 
@@ -112,62 +113,62 @@ type State struct {
 type Spec struct {
 	// Replicas is the desired number of voters, at least 1.
 	Replicas int
-	// VolumeBytes is the desired size of each data volume, or 0 if there are no volumes.
+	// VolumeSizeBytes is the desired size of each data volume, or 0 if there are no volumes.
 	VolumeBytes int64
-	// AutoGrowBytes is the maximum size for automatic volume expansion, or 0 if that is disabled.
+	// MaxAutoGrowBytes is the maximum size for automatic volume expansion, or 0 if that is disabled.
 	AutoGrowBytes int64
-	// QuotaFollowsVolume is true if the spec sets no quota, so that the quota grows with the volume.
+	// QuotaScalesWithVolume is true if the spec sets no quota, so that the quota grows with the volume.
 	QuotaFollowsVolume bool
 	Repair             Repair
 	// Paused stops all changes. Hibernated stops all pods and retains the volumes.
 	Paused, Hibernated bool
-	// OnDelete is true if the user, not the operator, restarts working members to apply a change.
+	// UsesOnDeleteStrategy is true if the user, not the operator, restarts working members to apply a change.
 	OnDelete bool
-	// MinReady is how long a restarted member must have been ready before the next one
-	// is restarted.
+	// MinReadyDuration is how long a restarted member must have been ready before the next one is restarted.
 	MinReady time.Duration
-	// DeleteVolumes is true if the volumes are deleted with the cluster.
+	// DeleteVolumesWithCluster is true if the volumes are deleted with the cluster.
 	DeleteVolumes bool
-	// BootstrapRestore is the name of the restore that initializes the new cluster, or empty.
+	// BootstrapRestoreName is the name of the restore that initializes the new cluster, or empty.
 	BootstrapRestore string
 	// BackupThenDelete is true if the volumes are deleted with the cluster after a final backup.
 	BackupThenDelete bool
 }
 
-// Repair limits which data the planner may discard automatically.
+// RepairPolicy limits which data the planner may discard automatically.
 type Repair struct {
-	// Manual prevents the planner from discarding any member's data.
+	// ManualOnly prevents the planner from discarding any member's data.
 	Manual bool
-	// Grace overrides Limits.RepairGrace and Limits.LostGrace if it is not 0.
+	// GracePeriod overrides Limits.RepairGracePeriod and Limits.NodeOrQuorumLossGracePeriod if it is not 0.
 	Grace time.Duration
 	// ReplaceOnLostNode allows replacing a member whose node is unreachable.
 	ReplaceOnLostNode bool
-	// RecoverQuorum allows a recovery without the user's approval once quorum is permanently lost.
+	// AutoRecoverQuorum allows a recovery without the user's approval once quorum is permanently lost.
 	RecoverQuorum bool
 }
 
 // Limits holds the planner's timeouts and thresholds.
 type Limits struct {
-	// StartTimeout is how long a new pod may take until its member serves.
+	// MemberStartTimeout is how long a new pod may take until its member serves.
 	StartTimeout time.Duration
-	// UnresponsiveGrace is how long a running pod must have been unready, with its member not responding,
-	// before it is considered broken.
+	// UnresponsivePodGracePeriod is how long a running pod must have been unready, with its member not
+	// responding, before it is considered broken.
 	UnresponsiveGrace time.Duration
-	// JoinTimeout is how long a learner may take to become ready for promotion.
+	// LearnerJoinTimeout is how long a learner may take to become ready for promotion.
 	JoinTimeout time.Duration
-	// RepairGrace is how long a member must have been failing before its data is discarded.
+	// RepairGracePeriod is how long a member must have been failing before its data is discarded.
 	RepairGrace time.Duration
-	// LostGrace takes the place of RepairGrace for an unreachable node and for lost quorum.
+	// NodeOrQuorumLossGracePeriod takes the place of RepairGracePeriod for an unreachable node and for lost
+	// quorum.
 	LostGrace time.Duration
 	// ConfigMapSyncDelay is how long a new pod may see a stale version of the members' ConfigMap.
 	ConfigMapSyncDelay time.Duration
-	// PVCGrace is how long a new pod may be observed without its PVC. PVCs come from a different cache, which
-	// may lag.
+	// MissingPVCGracePeriod is how long a new pod may be observed without its PVC. PVCs come from a different
+	// cache, which may lag.
 	PVCGrace time.Duration
-	// RepairInterval is the minimum age of a volume before it is discarded, so that a member that keeps
+	// MinRepairInterval is the minimum age of a volume before it is discarded, so that a member that keeps
 	// failing is not replaced in a tight loop.
 	RepairInterval time.Duration
-	// ObjectTimeout is how long Kubernetes controllers may take to create or delete an object.
+	// ObjectCreateDeleteTimeout is how long Kubernetes controllers may take to create or delete an object.
 	ObjectTimeout time.Duration
 	// OnlineExpansionTimeout is how long a file system may take to be resized while its pod runs. The kubelet
 	// may need two minutes to notice that the volume was expanded.
@@ -175,8 +176,8 @@ type Limits struct {
 	// OfflineExpansionTimeout is how long a member may be stopped for offline volume expansion. Kubernetes
 	// may need five minutes to retry the driver, plus the time to detach the volume.
 	OfflineExpansionTimeout time.Duration
-	// PeerURLPause is the delay between two peer URL changes. It is long enough for a member to notice that
-	// it has lost its leader.
+	// PeerURLChangeInterval is the delay between two peer URL changes. It is long enough for a member to
+	// notice that it has lost its leader.
 	PeerURLPause time.Duration
 	// DefragmentInterval is the minimum time between two defragmentations of a member.
 	DefragmentInterval time.Duration
@@ -189,8 +190,8 @@ type Limits struct {
 	// BackupTimeout is how long a backup may take before the cluster is reported as stalled. The backup
 	// itself is only stopped by its own deadline.
 	BackupTimeout time.Duration
-	// MaxLag is the maximum number of log entries that a member may be behind and still be considered caught
-	// up.
+	// MaxLagEntries is the maximum number of log entries that a member may be behind and still be considered
+	// caught up.
 	MaxLag uint64
 }
 
@@ -220,21 +221,21 @@ func DefaultLimits() Limits {
 // StatefulSet is the observed StatefulSet.
 type StatefulSet struct {
 	Replicas int
-	// Differs is true if the StatefulSet does not match the spec, ignoring its replicas and its volume claim
-	// template.
+	// DiffersFromSpec is true if the StatefulSet does not match the spec, ignoring its replicas and its
+	// volume claim template.
 	Differs bool
 	// ClaimTemplateDiffers is true if the volume claim template has the wrong size or storage class.
 	ClaimTemplateDiffers bool
-	// Observed is true if the StatefulSet controller has observed the latest generation, so that Revision is
-	// current.
+	// GenerationObserved is true if the StatefulSet controller has observed the latest generation, so that
+	// UpdateRevision is current.
 	Observed bool
 	// PodCreateError explains why the API server rejects one of the pods and how to fix that. It is empty if
 	// no pod is rejected.
 	PodCreateError string
-	// Revision is the controller revision of the current pod template.
+	// UpdateRevision is the controller revision of the current pod template.
 	Revision    string
 	Terminating bool
-	// Modes holds the TLS modes of the pod template.
+	// TLSModes holds the TLS modes of the pod template.
 	Modes v1alpha1.TLSModes
 }
 
@@ -257,21 +258,24 @@ type Pod struct {
 	WaitingReason string
 	// Unschedulable is true if the scheduler found no node for the pod.
 	Unschedulable bool
-	// ViolatesSpread is true if a topology spread constraint is one reason why the pod is unschedulable.
+	// ViolatesTopologySpread is true if a topology spread constraint is one reason why the pod is
+	// unschedulable.
 	ViolatesSpread bool
 	Terminating    bool
 	TerminatingAt  time.Time
-	// NodeGone is true if the pod's Node object no longer exists. NodeDown is true if it exists but the node
-	// has been unreachable for a while.
+	// NodeDeleted is true if the pod's Node object no longer exists. NodeUnreachable is true if it exists but
+	// the node has been unreachable for a while.
 	NodeGone, NodeDown bool
 	// StartError explains why the kubelet cannot start the server without manual intervention, and how to fix
 	// that. It is empty if the server can start or the cause is unknown.
 	StartError string
-	// Modes holds the TLS modes that the server was started with.
+	// TLSModes holds the TLS modes that the server was started with.
 	Modes v1alpha1.TLSModes
-	// Held is true if the pod has the offline expansion finalizer, which ReleasePod removes.
+	// HasExpansionFinalizer is true if the pod has the offline expansion finalizer, which RemovePodFinalizer
+	// removes.
 	Held bool
-	// NeedsRestart is the reason why the pod needs a restart although its template is current, or empty.
+	// PendingRestartReason is the reason why the pod needs a restart although its template is current, or
+	// empty.
 	NeedsRestart RestartReason
 }
 
@@ -291,9 +295,9 @@ const (
 // Volume is the observed state of one ordinal's PVC and its PersistentVolume.
 type Volume struct {
 	CreatedAt time.Time
-	// RequestBytes is the size that the PVC requests.
+	// RequestedBytes is the size that the PVC requests.
 	RequestBytes int64
-	// CapacityBytes is the volume's actual size, which lags RequestBytes during an expansion.
+	// CapacityBytes is the volume's actual size, which lags RequestedBytes during an expansion.
 	CapacityBytes int64
 	// ExpansionStuck is true if the volume is not being expanded although its PVC requests more.
 	ExpansionStuck bool
@@ -306,27 +310,28 @@ type Volume struct {
 	// Expandable is true if the storage class allows volume expansion.
 	Expandable  bool
 	Terminating bool
-	// Lost is true if the PVC's PersistentVolume no longer exists.
+	// PersistentVolumeLost is true if the PVC's PersistentVolume no longer exists.
 	Lost bool
-	// NodeGone is true if the volume is bound to nodes that no longer exist.
+	// NodeDeleted is true if the volume is bound to nodes that no longer exist.
 	NodeGone bool
-	// MissingMetadata is true if the PVC lacks the operator's labels or the annotations that stop Argo CD
-	// from pruning it.
+	// MissingOperatorMetadata is true if the PVC lacks the operator's labels or the annotations that stop
+	// Argo CD from pruning it.
 	MissingMetadata bool
-	// Owned is true if the cluster is an owner of the PVC, which is then garbage collected with it.
+	// OwnedByCluster is true if the cluster is an owner of the PVC, which is then garbage collected with it.
 	Owned bool
-	// HasFinalizer is true if the PVC has the finalizer that ReleaseVolume removes.
+	// HasFinalizer is true if the PVC has the finalizer that RemovePVCFinalizer removes.
 	HasFinalizer bool
-	// Member is the member ID recorded on the PVC, or 0 if none is recorded yet.
+	// MemberID is the member ID recorded on the PVC, or 0 if none is recorded yet.
 	Member MemberID
-	// Cluster is the cluster ID recorded on the PVC, or 0 if none is recorded.
+	// ClusterID is the cluster ID recorded on the PVC, or 0 if none is recorded.
 	Cluster uint64
-	// PeerTLS is true if the PVC records that the member's peer URL uses https.
+	// UsesPeerTLS is true if the PVC records that the member's peer URL uses https.
 	PeerTLS bool
-	// TokenDiffers is true if the cluster token recorded on the PVC is not the cluster's current token.
+	// ClusterTokenDiffers is true if the cluster token recorded on the PVC is not the cluster's current
+	// token.
 	TokenDiffers bool
-	// MissingRequests is true if the PVC's list of completed restore and recovery requests lacks entries that
-	// other PVCs have.
+	// LacksCompletedRequestIDs is true if the PVC's list of completed restore and recovery requests lacks
+	// entries that other PVCs have.
 	MissingRequests bool
 }
 
@@ -339,25 +344,25 @@ type Member struct {
 	// PeerURLMismatch is true if the member's peer URL does not point to its pod.
 	PeerURLMismatch bool
 	Learner         bool
-	// Started is true if the member has served at least once.
+	// HasStarted is true if the member has served at least once.
 	Started bool
 	// Responsive is true if the member responded during this observation, with the expected ID.
 	Responsive bool
 	Leader     bool
-	// Leaderless is true if the member responded and has no leader.
+	// HasNoLeader is true if the member responded and has no leader.
 	Leaderless bool
-	// PeerTLS is true if the member's peer URL uses https.
+	// UsesPeerTLS is true if the member's peer URL uses https.
 	PeerTLS bool
-	// Lag is the number of log entries that the member is behind the highest known commit index.
+	// LagEntries is the number of log entries that the member is behind the highest known commit index.
 	Lag uint64
-	// DBBytes is the database size, UsedBytes is the part of it in use, and QuotaBytes is the member's quota
-	// (0 for unlimited).
+	// DBSizeBytes is the database size, DBSizeInUseBytes is the part of it in use, and QuotaBytes is the
+	// member's quota (0 for unlimited).
 	DBBytes, UsedBytes, QuotaBytes int64
-	// Compacted is true if the member has no history older than the current revision.
+	// HistoryCompacted is true if the member has no history older than the current revision.
 	Compacted bool
 }
 
-// Operation is the step or wait that the status last reported.
+// ReportedOperation is the step or wait that the status last reported.
 type Operation struct {
 	Type      v1alpha1.OperationType
 	Ordinal   int

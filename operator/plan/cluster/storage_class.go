@@ -1,8 +1,8 @@
 package cluster
 
-// storageClassChange migrates members to the storage class in the spec, one at a time and the leader last.
-// The volume claim template already has the new class when this stage runs. The stage only deletes the PVC;
-// deletedPVCs does the rest.
+// planStorageClassChange migrates members to the storage class in the spec, one at a time and the leader
+// last. The volume claim template already has the new class when this stage runs. The stage only deletes the
+// PVC; planDeletedPVCReplacement does the rest.
 func storageClassChange(w *State, blocked *[]Blocked) *stageResult {
 	var next *Member
 	for i := range w.Members {
@@ -28,8 +28,8 @@ func storageClassChange(w *State, blocked *[]Blocked) *stageResult {
 		"replacing member %d because the storage class of its volume differs from the spec", next.Ordinal)}
 }
 
-// unboundPVCs deletes PVCs that have the wrong storage class and were never bound. They hold no data, and
-// their pods would stay Pending forever.
+// planUnboundPVCDeletion deletes PVCs that have the wrong storage class and were never bound. They hold no
+// data, and their pods would stay Pending forever.
 func unboundPVCs(w *State) *Decision {
 	if w.StatefulSet.ClaimTemplateDiffers { // new PVCs would get the wrong class too
 		return nil

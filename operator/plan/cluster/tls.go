@@ -7,17 +7,17 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// TLS is the desired TLS configuration and the availability of certificates.
+// TLSState is the desired TLS configuration and the availability of certificates.
 type TLS struct {
-	// Desired holds the TLS modes from the spec.
+	// DesiredModes holds the TLS modes from the spec.
 	Desired v1alpha1.TLSModes
 	// ClientCertReady and PeerCertReady are true if pods can mount the certificates for that port.
 	ClientCertReady, PeerCertReady bool
-	// Problem explains why certificates are missing or cannot be renewed, and how to fix it. It is empty if
-	// nothing is wrong.
+	// CertificateProblem explains why certificates are missing or cannot be renewed, and how to fix it. It is
+	// empty if nothing is wrong.
 	Problem string
-	// IssuingUntil is the deadline for cert-manager to issue a certificate. It is set only if Problem is
-	// about that pending certificate.
+	// CertIssuanceDeadline is the deadline for cert-manager to issue a certificate. It is set only if
+	// CertificateProblem is about that pending certificate.
 	IssuingUntil time.Time
 }
 
@@ -41,7 +41,7 @@ func NextTLSModes(w *State) v1alpha1.TLSModes {
 func clientMode(m v1alpha1.TLSModes) v1alpha1.TLSMode { return orDisabled(m.Client) }
 func peerMode(m v1alpha1.TLSModes) v1alpha1.TLSMode   { return orDisabled(m.Peer) }
 
-// orDisabled returns m, or Disabled if m is empty.
+// tlsModeOrDisabled returns m, or Disabled if m is empty.
 func orDisabled(m v1alpha1.TLSMode) v1alpha1.TLSMode {
 	if m == "" {
 		return v1alpha1.TLSDisabled
@@ -49,9 +49,9 @@ func orDisabled(m v1alpha1.TLSMode) v1alpha1.TLSMode {
 	return m
 }
 
-// nextMode returns the next mode on the way from the current mode to the desired one: Permissive as soon as
-// certificates are available, and the desired mode once oldModeUnused indicates that no pod or peer URL needs
-// the old mode.
+// nextTLSMode returns the next mode on the way from the current mode to the desired one: Permissive as soon
+// as certificates are available, and the desired mode once oldModeUnused indicates that no pod or peer URL
+// needs the old mode.
 func nextMode(from, desired v1alpha1.TLSMode, certsReady, oldModeUnused bool) v1alpha1.TLSMode {
 	from, desired = orDisabled(from), orDisabled(desired)
 	switch {
@@ -92,8 +92,8 @@ func (w *State) currentTLSModes() v1alpha1.TLSModes {
 	return out
 }
 
-// volumesNeedTLS refuses to start members without TLS while their stored peer URLs use https. They could not
-// reach each other, and peer URLs cannot be changed without quorum.
+// haltIfVolumesNeedPeerTLS refuses to start members without TLS while their stored peer URLs use https. They
+// could not reach each other, and peer URLs cannot be changed without quorum.
 func (w *State) volumesNeedTLS() *Decision {
 	if len(w.Pods) > 0 || orDisabled(w.TLS.Desired.Peer) != v1alpha1.TLSDisabled {
 		return nil
@@ -108,7 +108,7 @@ func (w *State) volumesNeedTLS() *Decision {
 	return nil
 }
 
-// permissiveIfTLS returns Permissive in place of Required.
+// downgradeToPermissive returns Permissive in place of Required.
 func permissiveIfTLS(m v1alpha1.TLSMode) v1alpha1.TLSMode {
 	if orDisabled(m) == v1alpha1.TLSDisabled {
 		return m
@@ -116,7 +116,7 @@ func permissiveIfTLS(m v1alpha1.TLSMode) v1alpha1.TLSMode {
 	return v1alpha1.TLSPermissive
 }
 
-// noPodInOppositeMode reports whether no pod runs in the mode opposite to the desired one. The opposite of
+// noPodInOppositeTLSMode reports whether no pod runs in the mode opposite to the desired one. The opposite of
 // Required and Permissive is Disabled, and the opposite of Disabled is Required.
 func (w *State) noPodInOppositeMode(modeOf func(v1alpha1.TLSModes) v1alpha1.TLSMode, desired v1alpha1.TLSMode) bool {
 	other := v1alpha1.TLSDisabled
@@ -131,7 +131,7 @@ func (w *State) noPodInOppositeMode(modeOf func(v1alpha1.TLSModes) v1alpha1.TLSM
 	return true
 }
 
-// peerURLsMatch reports whether every member's peer URL already has the scheme of the desired mode.
+// peerURLSchemesMatch reports whether every member's peer URL already has the scheme of the desired mode.
 func (w *State) peerURLsMatch(desired v1alpha1.TLSMode) bool {
 	if !w.MembershipKnown {
 		return false
@@ -164,9 +164,9 @@ const (
 	reasonPeerURLChanged = "PeerURLChanged"
 )
 
-// peerURLs changes the scheme of the members' peer URLs one at a time. Each change waits until the previous
-// member has shown that it still has a leader, so that broken certificates isolate only one member instead of
-// all.
+// planPeerURLSchemeChange changes the scheme of the members' peer URLs one at a time. Each change waits until
+// the previous member has shown that it still has a leader, so that broken certificates isolate only one
+// member instead of all.
 func peerURLs(w *State) *Decision {
 	tls := wantPeerTLS(w)
 	next, leaderless := w.urlsToChange(tls)
@@ -186,7 +186,7 @@ func peerURLs(w *State) *Decision {
 	return act(opRoll, next.Ordinal, s, reasonPeerURLDiffers, "all members accept %s peer connections; updating the peer URL of member %d", scheme, next.Ordinal)
 }
 
-// mismatchedPeerURLs corrects peer URLs that do not point to their member's pod, because they were edited
+// planPeerURLCorrection corrects peer URLs that do not point to their member's pod, because they were edited
 // manually or the volumes were moved to another namespace. It runs before any member is added, because a new
 // member could not reach the others.
 func mismatchedPeerURLs(w *State) *Decision {
@@ -196,8 +196,8 @@ func mismatchedPeerURLs(w *State) *Decision {
 	return peerURLs(w)
 }
 
-// urlsToChange returns the next member whose peer URL must change, and a member that has had no leader since
-// its URL was changed. Either may be nil.
+// nextPeerURLToChange returns the next member whose peer URL must change, and a member that has had no leader
+// since its URL was changed. Either may be nil.
 func (w *State) urlsToChange(tls bool) (next, leaderless *Member) {
 	for _, m := range w.Members {
 		switch {
@@ -211,7 +211,7 @@ func (w *State) urlsToChange(tls bool) (next, leaderless *Member) {
 	return next, leaderless
 }
 
-// certificateProblems reports problems with the certificates. Later stages continue with the existing
+// reportCertificateProblems reports problems with the certificates. Later stages continue with the existing
 // certificates.
 func certificateProblems(w *State, blocked *[]Blocked) *stageResult {
 	if w.TLS.Problem != "" {

@@ -9,32 +9,32 @@ import (
 )
 
 const (
-	// settleTime is how long to wait after each change before making the next one.
+	// loadSettleDelay is how long to wait after each change before making the next one.
 	settleTime = 10 * time.Second
 	// maxCPUsPerGroup is roughly how many CPUs one Raft group can use, because it applies writes
 	// sequentially. A leader with more CPUs is busy when it uses most of this number.
 	maxCPUsPerGroup = 2
-	// addGroupUtilization is the CPU utilization of a leader at which the cluster gets another group. Below
-	// rebalanceUtilization, no keyspace moves are started.
+	// addGroupCPUThreshold is the CPU utilization of a leader at which the cluster gets another group. Below
+	// rebalanceCPUThreshold, no keyspace moves are started.
 	addGroupUtilization  = 0.75
 	rebalanceUtilization = 0.4
-	// minUtilizationGap is how much lower another member's CPU utilization must be than the leader's.
+	// minCPUUtilizationGap is how much lower another member's CPU utilization must be than the leader's.
 	// Otherwise all members are busy, and another leader would not help.
 	minUtilizationGap = 0.2
 	// A group is considered busy only if writes account for a significant share of its leader's CPU usage,
 	// because a leader that is busy with reads gains nothing from another group. A small write takes up to 60
-	// µs of CPU time, so writesPerCPU accounts for up to a quarter of each CPU in use. minWrites is the
-	// floor for members with very little CPU. Both are in writes per second.
+	// µs of CPU time, so writeHeavyRatePerCPU accounts for up to a quarter of each CPU in use.
+	// minWriteHeavyRate is the floor for members with very little CPU. Both are in writes per second.
 	writesPerCPU = 4000
 	minWrites    = 500
-	// minVoters is the minimum number of voters for adding a group.
+	// minVotersToAddGroup is the minimum number of voters for adding a group.
 	minVoters = 3
-	// Rebalancing starts when the write rates of two groups differ by more than startImbalance of the
-	// average, and continues until they differ by at most stopImbalance. This hysteresis keeps a fluctuating
-	// load from moving keyspaces back and forth.
+	// Rebalancing starts when the write rates of two groups differ by more than rebalanceStartImbalanceRatio
+	// of the average, and continues until they differ by at most rebalanceStopImbalanceRatio. This hysteresis
+	// keeps a fluctuating load from moving keyspaces back and forth.
 	startImbalance, stopImbalance = 0.4, 0.1
-	// maxGapFraction limits the write rate of a moved keyspace, as a fraction of the difference between the
-	// two groups. Moving a busier keyspace would only make the target group the busier one.
+	// maxMovedFractionOfRateGap limits the write rate of a moved keyspace, as a fraction of the difference
+	// between the two groups. Moving a busier keyspace would only make the target group the busier one.
 	maxGapFraction = 0.75
 )
 
@@ -50,12 +50,12 @@ const (
 	reasonBusy      = "LeaderBusy"
 )
 
-// IsResult reports whether reason is the outcome of a load measurement.
+// IsMeasurementResultReason reports whether reason is the outcome of a load measurement.
 func IsResult(reason string) bool {
 	return slices.Contains([]string{reasonEven, reasonEnough, reasonStuck, reasonUpgrade}, reason)
 }
 
-// IsStep reports whether reason belongs to a step or to the settle time after it.
+// IsGroupChangeReason reports whether reason belongs to a step or to the settle time after it.
 func IsStep(reason string) bool {
 	return slices.Contains([]string{reasonUneven, reasonBusy, ReasonSettling}, reason)
 }
@@ -85,7 +85,7 @@ func Next(w State) Decision {
 	return Decision{Reason: reasonEven, Message: "the load is balanced across the Raft groups as evenly as their keyspaces allow"}
 }
 
-// groupLoad is a Raft group with the total write rate of its keyspaces.
+// groupWithWriteRate is a Raft group with the total write rate of its keyspaces.
 type groupLoad struct {
 	Group
 	writes float64
@@ -96,7 +96,7 @@ func (g *groupLoad) isWriteHeavy() bool {
 	return g.writes >= max(minWrites, writesPerCPU*g.LeaderCPUs)
 }
 
-// groupsByWrites returns the groups in ascending order of write rate.
+// groupsSortedByWriteRate returns the groups in ascending order of write rate.
 func (w *State) groupsByWrites() []groupLoad {
 	writes := map[uint32]float64{}
 	for _, k := range w.Load.Keyspaces {
@@ -110,11 +110,12 @@ func (w *State) groupsByWrites() []groupLoad {
 	return all
 }
 
-// rebalancing reports whether a keyspace was moved or a group was added since the current measurement. The
-// measured CPU usage of the leaders is then stale.
+// changedSinceMeasurement reports whether a keyspace was moved or a group was added since the current
+// measurement. The measured CPU usage of the leaders is then stale.
 func (w *State) rebalancing() bool { return !w.ChangedAt.Before(w.Load.At) }
 
-// planMove picks a keyspace to move from the group with the highest write rate to the one with the lowest.
+// planKeyspaceMove picks a keyspace to move from the group with the highest write rate to the one with the
+// lowest.
 func (w *State) planMove(all []groupLoad) (d Decision, ok bool) {
 	idlest, busiest := all[0], all[len(all)-1]
 	gap, average := busiest.writes-idlest.writes, 0.0
@@ -140,8 +141,8 @@ func (w *State) planMove(all []groupLoad) (d Decision, ok bool) {
 	}, true
 }
 
-// pickKeyspace returns the keyspace of a group whose move would best close a gap in write rates. It returns
-// nil if no keyspace can be moved or no move would help.
+// pickKeyspaceToMove returns the keyspace of a group whose move would best close a gap in write rates. It
+// returns nil if no keyspace can be moved or no move would help.
 func (w *State) pickKeyspace(group uint32, gap float64) (best *Keyspace) {
 	remainingGap := func(k *Keyspace) float64 { return math.Abs(gap - 2*k.Writes) }
 	for i := range w.Load.Keyspaces {

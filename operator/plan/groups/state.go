@@ -3,9 +3,9 @@
 // Each group has its own leader, which does most of the work for the group's writes. Multiple groups
 // therefore spread the write load of many keyspaces over several members.
 //
-// Measure computes the load from two samples of the members' counters, and Next decides on one step from that
-// load. Both are pure functions. The cluster controller takes the samples, executes the step, and updates the
-// status.
+// MeasureLoad computes the load from two samples of the members' counters, and Next decides on one step from
+// that load. Both are pure functions. The cluster controller takes the samples, executes the step, and
+// updates the status.
 package groups
 
 import (
@@ -17,47 +17,47 @@ import (
 // State is the observed state that a decision depends on.
 type State struct {
 	Now time.Time
-	// MaxGroups is the maximum number of Raft groups. Voters is the number of voting members.
+	// MaxGroups is the maximum number of Raft groups. VoterCount is the number of voting members.
 	MaxGroups, Voters int
-	// MembersMissing is true if a member is missing or not ready. Changing is true if an upgrade, restore or
-	// other operation is in progress, or the cluster has a problem.
+	// MembersMissing is true if a member is missing or not ready. ClusterChanging is true if an upgrade,
+	// restore or other operation is in progress, or the cluster has a problem.
 	MembersMissing, Changing bool
 	// FreeBytes is how much additional data every member can store.
 	FreeBytes int64
 	// Load is the latest measurement, or nil if there has been none since the cluster became steady.
 	Load *Load
-	// ChangedAt is when a group was last added or a keyspace moved, or zero if that has not happened since
-	// the operator started.
+	// GroupsChangedAt is when a group was last added or a keyspace moved, or zero if that has not happened
+	// since the operator started.
 	ChangedAt time.Time
 }
 
-// Load is the load on the Raft groups during one measurement window.
+// LoadMeasurement is the load on the Raft groups during one measurement window.
 type Load struct {
-	// At is when the measurement ended.
+	// MeasuredAt is when the measurement ended.
 	At time.Time
 	// Groups is sorted by ID.
 	Groups    []Group
 	Keyspaces []Keyspace
-	// MinUtilization is the CPU utilization of the least loaded member, from 0 to 1.
+	// MinCPUUtilization is the CPU utilization of the least loaded member, from 0 to 1.
 	MinUtilization float64
-	// Upgraded is true if the cluster's upgrade is finished.
+	// UpgradeFinished is true if the cluster's upgrade is finished.
 	Upgraded bool
 }
 
-// Group is the measured load of one Raft group.
+// GroupLoad is the measured load of one Raft group.
 type Group struct {
 	ID uint32
-	// LeaderCPUs is the number of CPUs that the leader used. LeaderUtilization, from 0 to 1, is that number
-	// divided by the CPUs that the leader has and one group can use.
+	// LeaderCPUsUsed is the number of CPUs that the leader used. LeaderCPUUtilization, from 0 to 1, is that
+	// number divided by the CPUs that the leader has and one group can use.
 	LeaderCPUs, LeaderUtilization float64
-	// PinnedWrites is the writes per second to the default keyspace, which cannot be moved.
+	// DefaultKeyspaceWriteRate is the writes per second to the default keyspace, which cannot be moved.
 	PinnedWrites float64
 }
 
-// Keyspace is the measured load of a keyspace other than the default one.
+// KeyspaceLoad is the measured load of a keyspace other than the default one.
 type Keyspace struct {
 	Name string
-	// Group is the ID of the Raft group that currently holds the keyspace.
+	// GroupID is the ID of the Raft group that currently holds the keyspace.
 	Group     uint32
 	Writes    float64 // per second
 	SizeBytes int64
@@ -69,7 +69,7 @@ type Keyspace struct {
 type Action string
 
 const (
-	// Nothing means that the decision is to wait, or that there is nothing to do.
+	// NoAction means that the decision is to wait, or that there is nothing to do.
 	Nothing      Action = ""
 	AddGroup     Action = "AddGroup"
 	MoveKeyspace Action = "MoveKeyspace"
@@ -78,24 +78,24 @@ const (
 // Decision is the result of Next.
 type Decision struct {
 	Action Action
-	// For MoveKeyspace, Keyspace is moved from group From to group To. For AddGroup, From is the group whose
-	// leader is overloaded.
+	// For MoveKeyspace, KeyspaceName is moved from group SourceGroupID to group TargetGroupID. For AddGroup,
+	// SourceGroupID is the group whose leader is overloaded.
 	Keyspace string
 	From, To uint32
 	// Reason is a machine-readable CamelCase word, and Message is its human-readable explanation.
 	Reason, Message string
 }
 
-// Sample holds the members' cumulative counters at one point in time.
+// CounterSample holds the members' cumulative counters at one point in time.
 type Sample struct {
 	At time.Time
-	// Revision is the revision of the default keyspace.
+	// DefaultKeyspaceRevision is the revision of the default keyspace.
 	Revision int64
 	member.Load
 }
 
-// Measure computes the load between two samples. It returns nil if the samples are not comparable, because a
-// group changed its leader or a member restarted in between.
+// MeasureLoad computes the load between two samples. It returns nil if the samples are not comparable,
+// because a group changed its leader or a member restarted in between.
 func Measure(before, after Sample) *Load {
 	seconds := after.At.Sub(before.At).Seconds()
 	if seconds <= 0 || len(after.Groups) == 0 || len(after.CPU) == 0 {

@@ -6,14 +6,14 @@ import (
 )
 
 const (
-	// maxBundleBytes is the members' limit for the client CAs of a keyspace.
+	// maxCABundleBytes is the members' limit for the client CAs of a keyspace.
 	maxBundleBytes = member.MaxClientCABytes
-	// maxCABytes limits the current and the next CA, which a tenant can replace in its Secret. Both
+	// maxCACertBytes limits the current and the next CA, which a tenant can replace in its Secret. Both
 	// always fit into a bundle.
 	maxCABytes = maxBundleBytes / 4
 )
 
-// ClientCA returns the bundle that the members should trust, given the one that they currently trust.
+// ClientCABundle returns the bundle that the members should trust, given the one that they currently trust.
 // tooLarge is true if some of the Secret's CAs were left out.
 //
 // If the Secret's bundle is oversized, the only new CAs that the members get are the current and the next

@@ -18,10 +18,10 @@ const (
 	keyCAKey       = "ca.key"
 	keyCertificate = "tls.crt"
 	keyPrivateKey  = "tls.key"
-	// keyTrustedCAs holds the CAs whose client certificates the keyspace accepts, starting with the current
-	// CA.
+	// secretKeyTrustedCAs holds the CAs whose client certificates the keyspace accepts, starting with the
+	// current CA.
 	keyTrustedCAs = "trusted-ca.crt"
-	// keyNextCACert and keyNextCAKey hold the CA that will replace the current one.
+	// secretKeyNextCACert and secretKeyNextCAPrivateKey hold the CA that will replace the current one.
 	keyNextCACert = "next-ca.crt"
 	keyNextCAKey  = "next-ca.key"
 
@@ -30,8 +30,8 @@ const (
 	keyHyperShiftPrivateKey  = "etcd-client.key"
 )
 
-// clientName is the common name of the client certificate. If the tenant enables authentication in the
-// keyspace, the certificate authenticates as its root user. No other keyspace accepts the certificate.
+// clientCertCommonName is the common name of the client certificate. If the tenant enables authentication in
+// the keyspace, the certificate authenticates as its root user. No other keyspace accepts the certificate.
 const clientName = "root"
 
 // Credentials is the content of the Secret with which clients connect to a keyspace.
@@ -41,15 +41,15 @@ type Credentials struct {
 	// ServerCAs is the CA bundle for the members' serving certificates. If client TLS is disabled, it is
 	// empty, and so are all following fields.
 	ServerCAs []byte
-	// CA signs client certificates. NextCA replaces it before it expires.
+	// SigningCA signs client certificates. NextSigningCA replaces it before it expires.
 	CA, NextCA pki.Pair
 	// TrustedCAs is the PEM bundle of all CAs whose client certificates the keyspace accepts.
 	TrustedCAs []byte
-	// Client is the client certificate with its key.
+	// ClientCert is the client certificate with its key.
 	Client pki.Pair
 }
 
-// ReadCredentials parses the Secret data that MergeInto has written.
+// ReadCredentials parses the Secret data that MergeIntoSecretData has written.
 func ReadCredentials(data map[string][]byte) Credentials {
 	return Credentials{
 		Endpoint:   string(data[keyEndpoint]),
@@ -60,8 +60,8 @@ func ReadCredentials(data map[string][]byte) Credentials {
 	}
 }
 
-// MergeInto returns a copy of the Secret data with the credentials written into it. Keys that others have
-// added are preserved.
+// MergeIntoSecretData returns a copy of the Secret data with the credentials written into it. Keys that
+// others have added are preserved.
 //
 // ca.crt starts with the CA that ca.key belongs to, because Kamaji signs with the first CA and trusts all of
 // them.
@@ -85,18 +85,18 @@ func (a Credentials) MergeInto(data map[string][]byte) map[string][]byte {
 	return out
 }
 
-// StoredIn reports whether the Secret data already contains these credentials.
+// MatchSecretData reports whether the Secret data already contains these credentials.
 func (a Credentials) StoredIn(data map[string][]byte) bool {
 	return maps.EqualFunc(a.MergeInto(data), data, bytes.Equal)
 }
 
-// TrustedBy reports whether the Secret holds the key of a CA in the bundle that a keyspace trusts. A
+// HoldsTrustedCAKey reports whether the Secret holds the key of a CA in the bundle that a keyspace trusts. A
 // certificate alone proves nothing, because every client has a copy.
 func (a Credentials) TrustedBy(trusted []byte, now time.Time) bool {
 	return canSign(a.CA, now) && pki.SignedBy(a.CA.Cert, trusted)
 }
 
-// Renewed returns the desired credentials of a keyspace. serverCAs is the CA bundle for the members'
+// RenewIfNeeded returns the desired credentials of a keyspace. serverCAs is the CA bundle for the members'
 // certificates, and trusted is the bundle that the keyspace currently trusts.
 //
 // The CA is rotated in two steps, so that no client ever holds a certificate that the keyspace rejects: first
@@ -134,7 +134,7 @@ func (a Credentials) Renewed(keyspace, endpoint string, serverCAs, trusted []byt
 	return a, nil
 }
 
-// canSign reports whether a pair is a valid CA that can sign certificates.
+// isValidSigningCA reports whether a pair is a valid CA that can sign certificates.
 func canSign(p pki.Pair, now time.Time) bool {
 	return len(p.Cert) <= maxCABytes && p.KeyMatches() && pki.SignedBy(p.Cert, p.Cert) && now.Before(pki.NotAfter(p.Cert))
 }

@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// Backup is the final backup of a keyspace that is being deleted.
+// FinalBackup is the final backup of a keyspace that is being deleted.
 type Backup struct {
 	Name  string
 	State BackupState
-	// Message describes the backup's progress or failure.
+	// StatusMessage describes the backup's progress or failure.
 	Message string
-	// Outdated is true if the keyspace has changed since a complete backup started. CompletedAt is when that
-	// backup finished.
+	// KeyspaceChangedSince is true if the keyspace has changed since a complete backup started. CompletedAt
+	// is when that backup finished.
 	Outdated    bool
 	CompletedAt time.Time
-	// LastAttempt is true if the retry limit is reached, so that no further backup is taken automatically.
+	// IsLastAttempt is true if the retry limit is reached, so that no further backup is taken automatically.
 	LastAttempt bool
 }
 
@@ -35,8 +35,8 @@ const (
 	ReasonLastBackupFailed = "LastBackupFailed"
 )
 
-// releaseSecretFirst removes the Secret's finalizer before the object's, because no reconcile would remove it
-// afterwards.
+// removeSecretFinalizerFirst removes the Secret's finalizer before the object's, because no reconcile would
+// remove it afterwards.
 func (w *State) releaseSecretFirst(d Decision) Decision {
 	if w.SecretHasFinalizer && d.Action == RemoveFinalizer {
 		d.Action = ReleaseSecret

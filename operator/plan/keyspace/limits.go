@@ -21,12 +21,12 @@ const (
 // Limits are the maximums that the cluster's owner allows for each keyspace. 0 means no maximum.
 type Limits struct {
 	QuotaBytes, RequestsPerSecond, Watchers int64
-	// MembersQuotaBytes is the members' backend quota, from which the default quota is derived, or 0 if
+	// BackendQuotaBytes is the members' backend quota, from which the default quota is derived, or 0 if
 	// unknown.
 	MembersQuotaBytes int64
 }
 
-// Apply caps the requested settings at the limits. lowered lists each setting that was capped, with its
+// CapSettings caps the requested settings at the limits. lowered lists each setting that was capped, with its
 // effective and requested values, and is empty if none was.
 func (l Limits) Apply(requested member.KeyspaceSettings) (effective member.KeyspaceSettings, lowered string) {
 	effective = requested

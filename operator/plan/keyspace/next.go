@@ -34,9 +34,9 @@ func (h *Blocker) wait() Decision {
 	return Decision{Reason: h.Reason, Message: h.Message, Stalled: h.NeedsUser}
 }
 
-// planServing converges a keyspace that is not being deleted. The Secret is created before the keyspace, so
-// that the keyspace is never open to other clients, and so that a Secret that cannot be created is noticed
-// first.
+// planActiveKeyspace converges a keyspace that is not being deleted. The Secret is created before the
+// keyspace, so that the keyspace is never open to other clients, and so that a Secret that cannot be created
+// is noticed first.
 func planServing(w *State) Decision {
 	switch p := w.Current; {
 	case w.ContentsUnknown():

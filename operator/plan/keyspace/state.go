@@ -20,17 +20,17 @@ type State struct {
 	// NamespaceDeleting is true if the object's namespace is being deleted, so that no backup can be created
 	// in it. It is observed only while the final backup is outstanding.
 	NamespaceDeleting bool
-	// NoCredentials is true if the object has no Secret for the keyspace, so that no final backup can be
+	// CredentialsMissing is true if the object has no Secret for the keyspace, so that no final backup can be
 	// taken.
 	NoCredentials bool
 	// SecretHasFinalizer is true if the Secret still has the finalizer that keeps it for the final backup,
 	// and may no longer be needed.
 	SecretHasFinalizer bool
-	// DeleteData is true if the data should be deleted with the object, and HasFinalizer if the object has
-	// the finalizer for that.
+	// DeleteDataWithObject is true if the data should be deleted with the object, and HasFinalizer if the
+	// object has the finalizer for that.
 	DeleteData, HasFinalizer bool
 	Deleting                 bool
-	// Created is true if the keyspace has existed in the cluster before.
+	// PreviouslyCreated is true if the keyspace has existed in the cluster before.
 	Created bool
 
 	// ClusterGone is true if the cluster does not exist or does not support keyspaces, so that there is no
@@ -38,45 +38,46 @@ type State struct {
 	ClusterGone bool
 	// ClusterDeleting is true while the cluster is being deleted, perhaps with its PVCs.
 	ClusterDeleting bool
-	// NeverServed is true if the cluster rejects this object and has never served it. The object then owns
-	// nothing in the cluster, and the members are not queried.
+	// NeverServedByCluster is true if the cluster rejects this object and has never served it. The object
+	// then owns nothing in the cluster, and the members are not queried.
 	NeverServed bool
-	// Unreachable, if not nil, is why the members cannot be queried now. The following fields are valid only
-	// if it is nil.
+	// ClusterUnreachableBlocker, if not nil, is why the members cannot be queried now. The following fields
+	// are valid only if it is nil.
 	Unreachable *Blocker
-	// Rejected, if not nil, is why the cluster does not serve this object.
+	// ClusterRejectionBlocker, if not nil, is why the cluster does not serve this object.
 	Rejected *Blocker
-	// Unroutable, if not nil, is why clients cannot reach the keyspace by its DNS name.
+	// DNSRoutingBlocker, if not nil, is why clients cannot reach the keyspace by its DNS name.
 	Unroutable *Blocker
-	// PendingRestore describes the progress of the bootstrap restore. It is nil if there is no such restore,
-	// or if it has completed. Until then, SecretName is the restore's Secret, and clients have none.
+	// PendingRestoreBlocker describes the progress of the bootstrap restore. It is nil if there is no such
+	// restore, or if it has completed. Until then, SecretName is the restore's Secret, and clients have none.
 	PendingRestore *Blocker
-	// Loading is true if the bootstrap restore has started its Job and has not failed.
+	// BootstrapRestoreRunning is true if the bootstrap restore has started its Job and has not failed.
 	Loading bool
-	// Current is the keyspace as the members report it, or nil if it does not exist.
+	// ObservedKeyspace is the keyspace as the members report it, or nil if it does not exist.
 	Current *member.Keyspace
-	// Recoverable is true if the cluster has a soft-deleted keyspace with this name.
+	// SoftDeletedKeyspaceExists is true if the cluster has a soft-deleted keyspace with this name.
 	Recoverable bool
-	// BundleTooLarge is true if Desired omits some of the Secret's CAs, because the bundle exceeds the size
-	// limit.
+	// CABundleTooLarge is true if DesiredSettings omits some of the Secret's CAs, because the bundle exceeds
+	// the size limit.
 	BundleTooLarge bool
-	// Desired holds the settings that the keyspace should have. Lowered lists the settings that the cluster's
-	// limits have capped, and is empty if there are none.
+	// DesiredSettings holds the settings that the keyspace should have. CappedSettingsMessage lists the
+	// settings that the cluster's limits have capped, and is empty if there are none.
 	Desired member.KeyspaceSettings
 	Lowered string
-	// LimitsUpdate combines the limits of Desired with the client CA of Current. It is nil if the keyspace
-	// already has these limits.
+	// PendingLimitsUpdate combines the limits of DesiredSettings with the client CA of ObservedKeyspace. It
+	// is nil if the keyspace already has these limits.
 	LimitsUpdate *member.KeyspaceSettings
-	// AtMaxQuota is true if Desired has the largest quota that the cluster allows.
+	// AtMaxQuota is true if DesiredSettings has the largest quota that the cluster allows.
 	AtMaxQuota bool
-	// SecretTaken is true if a Secret with this name exists and does not belong to this object.
+	// SecretNameConflict is true if a Secret with this name exists and does not belong to this object.
 	SecretTaken bool
-	// SecretUntrusted narrows SecretTaken: the Secret was written for this keyspace, which no longer trusts its CA.
+	// SecretCAUntrusted narrows SecretNameConflict: the Secret was written for this keyspace, which no longer
+	// trusts its CA.
 	SecretUntrusted bool
-	// SecretAbandoned is true if the Secret of an earlier object is left over and still has the finalizer,
-	// which only this object can remove.
+	// OrphanedSecretHasFinalizer is true if the Secret of an earlier object is left over and still has the
+	// finalizer, which only this object can remove.
 	SecretAbandoned bool
-	// SecretDiffers is true if the Secret has to be created or updated.
+	// SecretNeedsWrite is true if the Secret has to be created or updated.
 	SecretDiffers bool
 }
 
@@ -89,8 +90,8 @@ func (w *State) HasUnexpectedData() bool { return w.expectsNoData() && w.Current
 // while the keyspace is being created, moved or imported.
 func (w *State) ContentsUnknown() bool { return w.expectsNoData() && w.Current.Revision == 0 }
 
-// expectsNoData reports whether the keyspace waits for a bootstrap restore that cannot have written to it
-// yet.
+// expectsEmptyKeyspace reports whether the keyspace waits for a bootstrap restore that cannot have written to
+// it yet.
 func (w *State) expectsNoData() bool {
 	return w.PendingRestore != nil && w.Current != nil && (!w.Created || !w.Loading)
 }
@@ -98,7 +99,7 @@ func (w *State) expectsNoData() bool {
 // Blocker is a reason why reconciliation cannot make progress now.
 type Blocker struct {
 	Reason, Message string
-	// NeedsUser is true if only the user can resolve the blocker.
+	// NeedsUserAction is true if only the user can resolve the blocker.
 	NeedsUser bool
 }
 
@@ -107,7 +108,7 @@ type Blocker struct {
 type Action string
 
 const (
-	// Nothing means that the decision is a wait, or that no work is left.
+	// NoAction means that the decision is a wait, or that no work is left.
 	Nothing Action = ""
 	// AddFinalizer delays the deletion of the object until its data is deleted, and RemoveFinalizer allows
 	// the deletion to complete.
@@ -118,14 +119,14 @@ const (
 	Update          Action = "ChangeKeyspace"
 	// UpdateLimits changes only the limits, and leaves the client CA unchanged.
 	UpdateLimits Action = "LimitKeyspace"
-	// Disarm clears the NOSPACE alarm, so that the keyspace accepts puts again.
+	// DisarmNoSpaceAlarm clears the NOSPACE alarm, so that the keyspace accepts puts again.
 	Disarm Action = "DisarmKeyspace"
 	Delete Action = "DeleteKeyspace"
-	// SkipBootstrap marks the keyspace as bootstrapped without running its restore.
+	// SkipBootstrapRestore marks the keyspace as bootstrapped without running its restore.
 	SkipBootstrap Action = "BeginKeyspace"
-	// BackUp creates State.FinalBackup.
+	// CreateFinalBackup creates State.FinalBackup.
 	BackUp Action = "BackUpKeyspace"
-	// ReleaseSecret removes the finalizer that keeps the Secret for the final backup.
+	// RemoveSecretFinalizer removes the finalizer that keeps the Secret for the final backup.
 	ReleaseSecret Action = "ReleaseSecret"
 )
 
@@ -134,10 +135,10 @@ type Decision struct {
 	Action Action
 	// Reason and Message are used in conditions and events.
 	Reason, Message string
-	// Ready is true if clients can use the keyspace and no work is left.
+	// KeyspaceReady is true if clients can use the keyspace and no work is left.
 	Ready bool
 	// Stalled is true if progress requires a change by the user.
 	Stalled bool
-	// Warning is true if the event should have the type Warning.
+	// EmitWarningEvent is true if the event should have the type Warning.
 	Warning bool
 }

@@ -34,8 +34,8 @@ func (w *State) restoreKeyspace() Decision {
 	return Decision{Step: step, Outcome: Complete, Reason: "Restored", Message: "The keyspace was restored from the backup"}
 }
 
-// keyspacePrecondition returns the wait or failure that keeps the Job from starting, or nil if the Job can
-// start.
+// checkKeyspacePreconditions returns the wait or failure that keeps the Job from starting, or nil if the Job
+// can start.
 func (w *State) keyspacePrecondition() *Decision {
 	const step = v1alpha1.RestoreStepPrepare
 	k := w.Keyspace

@@ -28,7 +28,7 @@ func Next(w State) Decision {
 	return w.proceed()
 }
 
-// proceed returns the next step of a cluster restore, based on the phase in the marker.
+// planClusterRestore returns the next step of a cluster restore, based on the phase in the ProgressMarker.
 func (w *State) proceed() Decision {
 	_, filling := w.Jobs[RestoreVolume]
 	switch {
@@ -55,7 +55,7 @@ func (w *State) proceed() Decision {
 	return w.wait(v1alpha1.RestoreStepStop, w.Limits.StopTimeout, "MembersStopping", "Stopping all members: %s", w.Cluster.Message)
 }
 
-// prepare returns the steps that precede any change to the cluster.
+// prepareClusterRestore returns the steps that precede any change to the cluster.
 func (w *State) prepare() Decision {
 	if d := w.precondition(); d != nil {
 		return *d
@@ -74,7 +74,8 @@ func (w *State) prepare() Decision {
 	return w.prepareInPlace(verified)
 }
 
-// prepareInPlace checks that no revision will go backwards, backs up the cluster, and stops the members.
+// prepareInPlaceRestore checks that no revision will go backwards, backs up the cluster, and stops the
+// members.
 func (w *State) prepareInPlace(verified Job) Decision {
 	const step = v1alpha1.RestoreStepStop
 	c := w.Cluster
@@ -114,8 +115,8 @@ func (w *State) prepareInPlace(verified Job) Decision {
 	return out
 }
 
-// precondition returns the wait or failure that keeps the restore from starting, or nil if the restore can
-// start.
+// checkClusterPreconditions returns the wait or failure that keeps the restore from starting, or nil if the
+// restore can start.
 func (w *State) precondition() *Decision {
 	const step = v1alpha1.RestoreStepPrepare
 	c := w.Cluster
@@ -172,12 +173,12 @@ func (w *State) precondition() *Decision {
 	return nil
 }
 
-// unknownClusterMessage explains why the data of a recreated MetaStoreCluster must not be replaced yet.
+// recreatedClusterMessage explains why the data of a recreated MetaStoreCluster must not be replaced yet.
 func (w *State) unknownClusterMessage() string {
 	return "The MetaStoreCluster was recreated, and its volumes contain data; waiting until it serves, or until the data is known to be lost: " + w.Cluster.Message
 }
 
-// preRestoreBackup backs up the current data. It returns nil once that backup is complete.
+// planPreRestoreBackup backs up the current data. It returns nil once that backup is complete.
 func (w *State) preRestoreBackup() *Decision {
 	const step = v1alpha1.RestoreStepBackup
 	var d Decision
@@ -220,9 +221,10 @@ func (w *State) restoreVolume() Decision {
 	return out
 }
 
-// awaitServing waits for the restored member to serve. On timeout the restore is rolled back, unless clients
-// may have written to the restored data, perhaps while the operator was down. Only the user may discard such
-// writes. While there is no pod that could serve, the operator cannot tell whether there were any.
+// awaitRestoredMemberServing waits for the restored member to serve. On timeout the restore is rolled back,
+// unless clients may have written to the restored data, perhaps while the operator was down. Only the user
+// may discard such writes. While there is no pod that could serve, the operator cannot tell whether there
+// were any.
 func (w *State) awaitServing() Decision {
 	const step = v1alpha1.RestoreStepStart
 	if w.Cluster.SeedServed && !w.Marker.Served {
@@ -250,8 +252,8 @@ func (w *State) awaitServing() Decision {
 	return d
 }
 
-// deletionHint explains what happens to the data if the user deletes the MetaStoreRestore after clients may
-// have written to the restored data.
+// restoreDeletionHint explains what happens to the data if the user deletes the MetaStoreRestore after
+// clients may have written to the restored data.
 func (w *State) deletionHint() string {
 	if w.Mode == v1alpha1.RestoreNewCluster {
 		return "if you delete this MetaStoreRestore, a cluster that has served keeps its data"
@@ -259,8 +261,8 @@ func (w *State) deletionHint() string {
 	return "to roll back to the previous data and discard all writes since the restore, delete this MetaStoreRestore"
 }
 
-// finish deletes the previous data. The restore completes even if that Job fails or cannot be scheduled,
-// because the other members cannot join until it does.
+// deletePreviousData deletes the previous data. The restore completes even if that Job fails or cannot be
+// scheduled, because the other members cannot join until it does.
 func (w *State) finish() Decision {
 	const step = v1alpha1.RestoreStepFinish
 	message := "The cluster is serving the restored data"
@@ -279,7 +281,7 @@ func (w *State) finish() Decision {
 	return Decision{Step: step, Outcome: Complete, Reason: "Restored", Message: message}
 }
 
-// startUndo starts to roll back the restore.
+// startRollback starts to roll back the restore.
 func (w *State) startUndo(step v1alpha1.RestoreStepName, why Failure) Decision {
 	next := "rolling back to the previous data"
 	if w.Mode == v1alpha1.RestoreNewCluster {
@@ -291,8 +293,8 @@ func (w *State) startUndo(step v1alpha1.RestoreStepName, why Failure) Decision {
 	return d
 }
 
-// undo moves the previous data back once the volume is unused. Its Job does nothing if the previous data was
-// never replaced.
+// planRollback moves the previous data back once the volume is unused. Its Job does nothing if the previous
+// data was never replaced.
 func (w *State) undo() Decision {
 	const step = v1alpha1.RestoreStepUndo
 	fill, started := w.Jobs[RestoreVolume]
@@ -323,8 +325,8 @@ func (w *State) undo() Decision {
 	return failed(step, Failure{w.Marker.Undo.Reason, message})
 }
 
-// undoNewCluster checks whether clients have written to the restored data of a new cluster. The member may
-// have served while the operator was down, and there is no other copy of those writes.
+// planNewClusterRollback checks whether clients have written to the restored data of a new cluster. The
+// member may have served while the operator was down, and there is no other copy of those writes.
 func (w *State) undoNewCluster() Decision {
 	const step = v1alpha1.RestoreStepUndo
 	if w.Marker.Unwritten {
@@ -347,9 +349,9 @@ func (w *State) undoNewCluster() Decision {
 	return failed(step, Failure{w.Marker.Undo.Reason, message})
 }
 
-// cleanUp removes everything that the restore has created, once the outcome is in the status. Normal
-// reconciliation of the cluster resumes when the marker is gone. The Jobs must be deleted because their pods,
-// even finished ones, block the deletion of their PVCs.
+// cleanUpFinishedRestore removes everything that the restore has created, once the outcome is in the status.
+// Normal reconciliation of the cluster resumes when the marker is gone. The Jobs must be deleted because
+// their pods, even finished ones, block the deletion of their PVCs.
 func (w *State) cleanUp() Decision {
 	discardPVC := w.Marker != nil && w.Marker.Undo != nil && w.Marker.Unwritten && w.Mode == v1alpha1.RestoreNewCluster
 	if w.Marker != nil && !discardPVC {
@@ -377,8 +379,8 @@ func (w *State) cleanUp() Decision {
 	return Decision{}
 }
 
-// abandon handles a MetaStoreRestore that is deleted before it has finished. The restore is rolled back,
-// unless the cluster is already serving the restored data.
+// planRestoreDeletion handles a MetaStoreRestore that is deleted before it has finished. The restore is
+// rolled back, unless the cluster is already serving the restored data.
 func (w *State) abandon() Decision {
 	switch {
 	case w.Mode == v1alpha1.RestoreForceNewCluster && w.Cluster != nil && w.Cluster.RecoveryAllowed && !w.Cluster.Recovering:
@@ -407,10 +409,10 @@ func (w *State) keepsRestoredData() bool {
 	return isNew && w.Marker.Phase == plan.RestoreStarting && (c == nil || c.SeedStartedAt.IsZero())
 }
 
-// reasonJobBlocked is the condition reason while a Job's pod does not start.
+// reasonJobPodNotStarting is the condition reason while a Job's pod does not start.
 const reasonJobBlocked = "JobHindered"
 
-// runJob creates the Job for a task and waits for it. activity describes the task in progress, as in
+// runJob creates the Job of the given kind and waits for it. activity describes the task in progress, as in
 // "Verifying the backup". The decision is nil once the Job has finished.
 func (w *State) runJob(t Task, step v1alpha1.RestoreStepName, activity string) (Job, *Decision) {
 	j, ok := w.Jobs[t]
@@ -440,8 +442,8 @@ func (w *State) runJob(t Task, step v1alpha1.RestoreStepName, activity string) (
 	return j, nil
 }
 
-// wait returns a wait whose deadline is limit after the step was first reported. A limit of 0 means no
-// deadline.
+// waitDecision returns a wait whose deadline is limit after the step was first reported. A limit of 0 means
+// no deadline.
 func (w *State) wait(step v1alpha1.RestoreStepName, limit time.Duration, reason, format string, args ...any) Decision {
 	d := decision(Nothing, step, reason, format, args...)
 	since := w.Now

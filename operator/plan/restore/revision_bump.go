@@ -1,17 +1,18 @@
 package restore
 
 const (
-	// bumpHeadroom covers the revisions that a keyspace reaches between the operator's last observation and
-	// the shutdown of the members. That includes the jump of about a million after a restore of the keyspace.
+	// revisionBumpHeadroom covers the revisions that a keyspace reaches between the operator's last
+	// observation and the shutdown of the members. That includes the jump of about a million after a restore
+	// of the keyspace.
 	bumpHeadroom = 100_000_000
-	// maxKeyspaceLead limits how much further ahead of the backup a keyspace is assumed to be than the
-	// default keyspace. A tenant can import any revision, and must not be able to overflow the bump, or to
-	// push it beyond what spec.revisionBump of a later restore can compensate for.
+	// maxKeyspaceRevisionLead limits how much further ahead of the backup a keyspace is assumed to be than
+	// the default keyspace. A tenant can import any revision, and must not be able to overflow the bump, or
+	// to push it beyond what spec.revisionBump of a later restore can compensate for.
 	maxKeyspaceLead = 100_000_000_000
 )
 
-// inPlaceBump returns a revision bump that keeps the revision of every other keyspace from going backwards.
-// lead is how far the default keyspace is ahead of the backup.
+// inPlaceRevisionBump returns a revision bump that keeps the revision of every other keyspace from going
+// backwards. lead is how far the default keyspace is ahead of the backup.
 //
 // The revision of each keyspace in the backup is unknown: older Jobs do not report it, and thousands would
 // not fit into a termination message. A bump above the highest current revision is enough for any backup, and
