@@ -112,7 +112,7 @@ const (
 	ArchiveDegraded ArchiveState = "Hindered"
 )
 
-// ArchiveHealth is the state of an archive, with the reason and message for the ArchiveCurrent condition.
+// ArchiveHealth is the state of an archive, with the reason and message for the ChangesCurrent condition.
 type ArchiveHealth struct {
 	State           ArchiveState
 	Reason, Message string
