@@ -15,8 +15,8 @@ import (
 // Until then the driver behaves as if no peer were reachable: it reports that there is no leader, and it
 // sends nothing. This lets the other members distinguish a new member from one that has participated before.
 type admissionGate struct {
-	// pending and noVoteTerm are owned by the raft goroutine. Vote requests for terms up to and including
-	// noVoteTerm are ignored.
+	// awaitingAdmission and lastNonVotingTerm are owned by the raft goroutine. Vote requests for terms up to
+	// and including lastNonVotingTerm are ignored.
 	pending    bool
 	noVoteTerm uint64
 }

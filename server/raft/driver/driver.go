@@ -11,7 +11,7 @@
 // # Goroutines
 //
 // Each Driver has five goroutines. Their loops are in goroutines.go. One iteration of a loop is a step; the
-// steps are in event_loop.go, and the simulator calls them directly (see Manual).
+// steps are in event_loop.go, and the simulator calls them directly (see ManualDriver).
 //
 //	raft   handles ticks, messages and proposals; dispatches messages, WAL appends and
 //	       committed entries; performs a small append itself if the WAL is idle
@@ -53,7 +53,7 @@ import (
 )
 
 // Peers is the transport to the other members. All methods are safe for concurrent use. Only SendSnapshot,
-// Call and Members block.
+// Call and FetchMemberPeerURLs block.
 type Peers interface {
 	SetPeers(urls map[uint64][]string)
 	Send(messages []*raftpb.Message)
@@ -116,7 +116,7 @@ type Config struct {
 	Logger     *slog.Logger
 	Observer   Observer // optional
 	Runtime    Runtime  // defaults to the system clock and real goroutines
-	// Events, if set, receives the events instead of Hub. The simulator sets it.
+	// EventSink, if set, receives the events instead of WatchHub. The simulator sets it.
 	Events Events
 	// CompactionBatchRows is the number of rows that a compaction removes between two applies. 0 selects the
 	// default.
@@ -143,10 +143,10 @@ type Config struct {
 	ElectionTicks              int
 	PreVote                    bool
 	InitialElectionTickAdvance bool
-	// After SnapshotEntries applied entries, the engine is flushed and the Raft log is truncated. The last
-	// CatchUpEntries entries are kept for slow followers.
+	// After FlushAfterEntries applied entries, the engine is flushed and the Raft log is truncated. The last
+	// SnapshotCatchUpEntries entries are kept for slow followers.
 	SnapshotEntries, CatchUpEntries uint64
-	// LogLimits holds the corresponding limits in bytes.
+	// LogLimits holds the size limits in bytes that complement FlushAfterEntries and SnapshotCatchUpEntries.
 	LogLimits           LogLimits
 	StrictReconfigCheck bool
 	// MaxLearners is the maximum number of learners in the cluster; see state.MemberChange.
@@ -162,7 +162,8 @@ type Config struct {
 	// PrepareLevel marks the data directory so that versions that do not support the feature level refuse to
 	// start on it.
 	PrepareLevel func(state.Level) error
-	// InitialLevel is datadir.Marker.InitialLevel, which this member reports to its peers.
+	// InitialFeatureLevel is the highest feature level that the cluster may reach without an explicit
+	// upgrade, as recorded in the data directory. This member reports it to its peers.
 	InitialLevel state.Level
 	// OnGroupAdded is called after a group was added to the cluster. It must not block.
 	OnGroupAdded func()
@@ -193,7 +194,8 @@ type Driver struct {
 	retention    retention.Tracker
 	checkpoints  checkpointSchedule
 	reservations spaceReservations
-	// engineSwapMu is held from before the current engine is replaced until machine refers to the new engine.
+	// engineSwapMu is held from before the current engine is replaced until stateMachine refers to the new
+	// engine.
 	engineSwapMu sync.Mutex
 	// startupCommitIndex is the commit index that the WAL had when the driver was created.
 	startupCommitIndex uint64
@@ -205,8 +207,8 @@ type Driver struct {
 	catchUp       catchUpState
 	writeLoad     writeLoad
 	proposalTimer proposalTimer
-	// groupSync, ticks and ticksWithoutLeader are owned by the raft goroutine. groupCount is owned by the
-	// apply goroutine, and is the number of groups at the last call of OnGroupAdded.
+	// groupSync, tickCount and ticksWithoutLeader are owned by the raft goroutine. lastNotifiedGroupCount is
+	// owned by the apply goroutine, and is the number of groups at the last call of OnGroupAdded.
 	groupSync groupSync
 	ticks     uint64
 	// lastHeardTick is the tick of the last message from each member. It is not maintained in the first
@@ -215,11 +217,11 @@ type Driver struct {
 	ticksWithoutLeader int
 	groupCount         int
 	leaderless         atomic.Bool
-	// lastStep is when the last raft step began. balanceCommitIndex is the commit index at the last leader
-	// balancing check. Both are owned by the raft goroutine.
+	// lastRaftStepAt is when the last raft step began. commitIndexAtLastBalance is the commit index at the
+	// last leader balancing check. Both are owned by the raft goroutine.
 	lastStep           time.Time
 	balanceCommitIndex uint64
-	// heartbeats is owned by the raft goroutine, and compactions by the apply goroutine.
+	// heartbeatMonitor is owned by the raft goroutine, and compactionTimer by the apply goroutine.
 	heartbeats  heartbeatMonitor
 	compactions compactionTimer
 	leaseClock  leaseClock
@@ -328,7 +330,8 @@ func (d *Driver) Err() error {
 	return nil
 }
 
-// Close stops all goroutines and fails all pending requests. The caller is responsible for closing Machine.
+// Close stops all goroutines and fails all pending requests. The caller is responsible for closing
+// Config.StateMachine.
 func (d *Driver) Close() {
 	d.cfg.Groups.hubs.close()
 	d.cancel(replica.ErrStopped)

@@ -27,7 +27,7 @@ type applyJob struct {
 // snapshotInstall is the WAL goroutine's request to the apply goroutine to install a received snapshot.
 type snapshotInstall struct {
 	*replica.Append
-	// done is closed once the snapshot is installed or err is set.
+	// doneCh is closed once the snapshot is installed or err is set.
 	done chan struct{}
 	err  error
 }
@@ -115,7 +115,7 @@ func (d *Driver) detectPause() bool {
 	paused := !d.lastStep.IsZero() && now.Sub(d.lastStep) > pauseElectionTimeouts*time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval
 	d.lastStep = now
 	if paused {
-		d.cfg.Logger.Warn("this member was paused or stalled; dropping earlier requests that no client is waiting for")
+		d.cfg.Logger.Warn("this member was paused or stalled; dropping queued proposals whose clients may have timed out")
 		d.replica.Paused()
 	}
 	return paused

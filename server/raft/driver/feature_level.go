@@ -28,7 +28,7 @@ type levelRequest struct {
 type levelResponse struct {
 	Level   state.Level `json:"level"`
 	Version string      `json:"version"`
-	// Initial is Config.InitialLevel; older versions omit it.
+	// Initial is Config.InitialFeatureLevel; older versions omit it.
 	Initial state.Level `json:"initial,omitempty"`
 	Error   string      `json:"error,omitempty"`
 }
@@ -108,9 +108,9 @@ func (d *Driver) FinishUpgrade(ctx context.Context) (state.Level, error) {
 	return d.raiseLevel(ctx, func([]state.MemberLevel) state.Level { return state.NewestLevel })
 }
 
-// RaiseToInitialLevel raises the cluster to the lowest Config.InitialLevel of its members, and returns the
-// resulting feature level. It fails unless all members respond. The levels that they support now are ignored,
-// because a member that has since been upgraded must be able to roll back.
+// RaiseToInitialLevel raises the cluster to the lowest Config.InitialFeatureLevel of its members, and returns
+// the resulting feature level. It fails unless all members respond. The levels that they support now are
+// ignored, because a member that has since been upgraded must be able to roll back.
 func (d *Driver) RaiseToInitialLevel(ctx context.Context) (state.Level, error) {
 	return d.raiseLevel(ctx, func(members []state.MemberLevel) state.Level {
 		lowest := state.NewestLevel

@@ -31,7 +31,8 @@ var idempotentCalls = map[string]bool{callLeaseRenew: true, callLeaseTTL: true, 
 
 // callResponse is the response to a forwarded request.
 type callResponse struct {
-	// Error is the text of an error, or empty on success. The errors in wireErrors keep their identity.
+	// Error is the text of an error, or empty on success. The receiver converts the texts of
+	// errorsMatchedByText back to those errors.
 	Error string `json:"error,omitempty"`
 	// NotLeader is set if the member is not the leader and did nothing.
 	NotLeader bool `json:"not_leader,omitempty"`
@@ -49,9 +50,9 @@ type callResponse struct {
 	Retried bool `json:"-"`
 }
 
-// wireErrors lists the errors that the forwarding member reconstructs from their text, so that errors.Is
-// works across the peer protocol. Members of different versions run together, so these texts must never
-// change.
+// errorsMatchedByText lists the errors that the forwarding member reconstructs from their text, so that
+// errors.Is works across the peer protocol. Members of different versions run together, so these texts must
+// never change.
 var wireErrors = []error{
 	lease.ErrNotFound, state.ErrKeyspaceNotFound, state.ErrKeyspaceMoving, state.ErrGroupNotFound, state.ErrIDExists, state.ErrIDRemoved, state.ErrMemberNotFound,
 	state.ErrPeerURLExists, state.ErrNotLearner, state.ErrTooManyLearners, state.ErrLastVoter, state.ErrNoCopySpace,
@@ -59,7 +60,7 @@ var wireErrors = []error{
 	replica.ErrTimeout, replica.ErrNoLeader, replica.ErrTooManyRequests, replica.ErrStopped,
 }
 
-// errRejectedByPeer wraps a remote error that is not in wireErrors.
+// errRejectedByPeer wraps a remote error that is not in errorsMatchedByText.
 var errRejectedByPeer = errors.New("driver: the leader rejected the request")
 
 // callLeader serves a request locally if this member is the leader, and forwards it to the leader otherwise.

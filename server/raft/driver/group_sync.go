@@ -9,9 +9,9 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// groupSync is the state with which a group's leader reconciles the group with the first group, which owns
-// the membership and the keyspace catalog. The leader checks for a difference on every tick and proposes one
-// change at a time. groupSync is owned by the raft goroutine.
+// groupSyncState is the state with which a group's leader reconciles the group with the first group, which
+// owns the membership and the keyspace catalog. The leader checks for a difference on every tick and proposes
+// one change at a time. groupSyncState is owned by the raft goroutine.
 //
 // A leader may crash after any step, so the next leader derives the remaining steps from the state:
 //
@@ -27,23 +27,24 @@ import (
 //	a new leader aborts an unfinished move  unfreeze the source
 //	a move is complete                      delete the source after a delay
 type groupSync struct {
-	// waiter waits for the change in flight, and is nil if there is none. ticks counts the ticks since it was
-	// proposed.
+	// proposalWaiter waits for the change in flight, and is nil if there is none. ticksSinceProposal counts
+	// the ticks since it was proposed.
 	waiter *replica.Waiter
 	ticks  int
 	// synced holds the versions of both catalogs at the last check that found nothing to do. It is not
 	// updated while the leader's copy of the first group is behind the group's PlacementFence, because the
 	// leader may still have to create a keyspace once it has caught up.
 	synced catalogVersions
-	// reads are pending linearizable reads in the other groups. Once they succeed, this member's view of
-	// those groups is more recent than the command that marked member readsForMember as leaving.
+	// pendingReadChs receive the results of pending linearizable reads in the other groups. Once they
+	// succeed, this member's view of those groups is more recent than the command that marked member
+	// leavingMemberID as leaving.
 	reads          []<-chan error
 	readsForMember uint64
 	// movedAt records when the leader noticed that a keyspace had moved away. The source is kept for a while,
 	// so that all members learn of the move before its rows are removed.
 	movedAt map[state.KeyspaceID]time.Time
-	// transferAttempts counts this member's attempts to transfer leadership, and nextTransferTick is the tick
-	// of the next attempt.
+	// leaderTransferAttempts counts this member's attempts to transfer leadership, and nextLeaderTransferTick
+	// is the tick of the next attempt.
 	transferAttempts int
 	nextTransferTick uint64
 }
@@ -239,9 +240,9 @@ func (d *Driver) nextCleanupCommand(catalog, local *state.Machine) (c state.Comm
 		case d.isFirst() && i.Replaces != 0 && !d.cfg.Groups.moves.isActive(i.Replaces) && !catalog.IsRestoreTarget(k):
 			return state.AbortImport(i.ID), true // the member that ran the move has stopped
 		case i.FrozenFor != 0 && (catalog.Deleted(i.FrozenFor) || i.FrozenFor != i.ID && catalog.FindSoftDeleted(i.FrozenFor) != nil):
-			// The target is deleted, or soft-deleted after forcing a new cluster (see
-			// state.Machine.ReconcileGroups). A keyspace that is being deleted has its own ID in Frozen, and stays
-			// frozen.
+			// The keyspace was frozen for a move whose target has been deleted, or soft-deleted after forcing
+			// a new cluster (see state.Machine.ReconcileGroups), so it can be unfrozen. A keyspace that was
+			// frozen for its own deletion has its own ID in FrozenFor, and stays frozen.
 			return state.FreezeKeyspace(i.ID, i.FrozenFor, false), true
 		}
 	}

@@ -17,8 +17,8 @@ import (
 // Groups holds a member's drivers, one per Raft group. The first group is the source of truth for the
 // membership, the list of groups, and the catalog that assigns each keyspace to a group.
 //
-// The other groups replicate the first group's decisions about members and keyspaces; groupSync lists the
-// steps. A decision about a member is never reverted: a member is added, promoted, marked as leaving, and
+// The other groups replicate the first group's decisions about members and keyspaces; groupSyncState lists
+// the steps. A decision about a member is never reverted: a member is added, promoted, marked as leaving, and
 // then removed permanently. A leader can therefore safely act on an old decision.
 type Groups struct {
 	// open creates and starts the driver of a group that this member does not have yet.

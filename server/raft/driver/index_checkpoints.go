@@ -26,9 +26,9 @@ const (
 // checkpointSchedule decides when to write index checkpoints, which speed up the restart after a crash. It is
 // owned by the flush goroutine.
 type checkpointSchedule struct {
-	// machine is the state machine of the last checkpoint, or nil if a new checkpoint is due. changed and
-	// compactRev are its change counter and compaction revision at that time. notBefore is the earliest time
-	// for the next checkpoint.
+	// checkpointedMachine is the state machine of the last checkpoint, or nil if a new checkpoint is due.
+	// rowsWrittenAtCheckpoint and compactRevAtCheckpoint are its row counter and compaction revision at that
+	// time. nextAllowedAt is the earliest time for the next checkpoint.
 	machine             *state.Machine
 	changed, compactRev int64
 	notBefore           time.Time

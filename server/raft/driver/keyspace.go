@@ -38,7 +38,7 @@ type location struct {
 // movePollInterval is the time between checks whether a move has finished.
 const movePollInterval = 2 * time.Millisecond
 
-// KeyspaceHandle calls Groups.Handle.
+// KeyspaceHandle calls Groups.KeyspaceHandle.
 func (d *Driver) KeyspaceHandle(k *state.Keyspace) *Keyspace { return d.cfg.Groups.Handle(k) }
 
 // Origin returns the ID that a keyspace was created with, which is the ID that clients see.
@@ -64,8 +64,8 @@ func (s *location) state() *state.Keyspace {
 	return s.lastState.Load()
 }
 
-// refresh replaces an outdated lastState, including what releaseKeys left if the keyspace has since been
-// undeleted.
+// refreshKeyspaceState replaces an outdated lastKeyspaceState. If the keyspace was undeleted, this also
+// replaces the stub that releaseDeletedState stored.
 func (s *location) refresh() {
 	old := s.lastState.Load()
 	if current := s.machine.Load().FindID(s.id); current != nil && current.HasKeys() && current != old {
@@ -317,7 +317,7 @@ func (k *Keyspace) MoveLeader(ctx context.Context, target uint64) error {
 	return k.groups.First().MoveLeader(ctx, target)
 }
 
-// MemberLevels calls Driver.MemberLevels on the first group.
+// MemberLevels calls Driver.MemberFeatureLevels on the first group.
 func (k *Keyspace) MemberLevels(ctx context.Context) []state.MemberLevel {
 	return k.groups.First().MemberLevels(ctx)
 }

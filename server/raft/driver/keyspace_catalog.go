@@ -16,11 +16,11 @@ import (
 // Machine returns the state machine of the first group, which holds the keyspace catalog.
 func (g *Groups) Machine() *state.Machine { return g.First().Machine() }
 
-// Find returns the keyspace with the given name, or nil if this member does not know it. The keyspace is not
-// Ready while it is being imported, or while its group lags behind the first group.
+// FindKeyspace returns the keyspace with the given name, or nil if this member does not know it. The keyspace
+// is not Ready while it is being imported, or while its group lags behind the first group.
 func (g *Groups) Find(name string) *state.Keyspace { return g.resolve(g.Machine().Find(name)) }
 
-// Keyspaces lists all keyspaces except the default one, in the form that Find returns.
+// Keyspaces lists all keyspaces except the default one, in the form that FindKeyspace returns.
 func (g *Groups) Keyspaces() []*state.Keyspace {
 	var all []*state.Keyspace
 	for _, k := range g.Machine().Keyspaces() {
@@ -76,8 +76,9 @@ func (g *Groups) AwaitKeyspace(ctx context.Context, name string) error {
 	return err
 }
 
-// Create creates a keyspace in the least loaded group. i.ID and i.Group are ignored. If Create returns both a
-// keyspace and an error, the keyspace is in the catalog but its group has not created it yet.
+// CreateKeyspace creates a keyspace in the least loaded group. i.ID and i.Group are ignored. If
+// CreateKeyspace returns both a keyspace and an error, the keyspace is in the catalog but its group has not
+// created it yet.
 func (g *Groups) Create(ctx context.Context, caller auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error) {
 	if i.Importing || g.revisionFloor(i.Name) == 0 {
 		// This member may not know yet that a keyspace with this name was deleted.

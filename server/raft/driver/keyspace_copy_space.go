@@ -14,7 +14,7 @@ import (
 //
 // A move or an import is also aborted before it causes soft-deleted keyspaces to be purged. A restore is not:
 // it is urgent, and a tenant cannot purge other tenants' keyspaces. Members defer the purge until the
-// replaced contents are gone; see Groups.Copying.
+// replaced contents are gone; see Groups.IsCopyingKeyspace.
 //
 // The size of a copy is not predicted, because the quota counts compressed bytes and keyspaces compress
 // differently. Instead, the member that writes the copy checks its own size before each chunk. All members
@@ -79,7 +79,7 @@ func (g *Groups) Copying() bool {
 }
 
 // isCopy reports whether a keyspace in the catalog is an unfinished copy. A keyspace that was replaced by a
-// copy has its own ID in From, and stays for movedKeyspaceRetention.
+// copy has its own ID in Replaces, and stays for movedKeyspaceRetention.
 func isCopy(k *state.Keyspace) bool {
 	i := k.Info()
 	return i.Importing || i.Replaces != 0 && i.Replaces != i.ID

@@ -13,7 +13,7 @@ type keyspaceHandles struct {
 	// stale is set if some handles may refer to an outdated state.
 	stale atomic.Bool
 	mu    sync.Mutex
-	// byOrigin holds the handles by Keyspace.origin, until their keyspaces are deleted permanently.
+	// byOrigin holds the handles by Keyspace.originalID, until their keyspaces are deleted permanently.
 	byOrigin map[state.KeyspaceID]*Keyspace
 }
 

@@ -32,9 +32,9 @@ type importTracker struct {
 	// local counts this member's running imports by keyspace name.
 	local map[string]int
 
-	// The remaining fields are owned by the caller of AbortOrphanedImports. lastActive holds, for each
-	// unfinished import, the last time at which a member may have been running it. cleanVersion is the last
-	// catalog version that had no unfinished imports.
+	// The remaining fields are owned by the caller of AbortOrphanedImports. lastActiveAtByKeyspace holds, for
+	// each unfinished import, the last time at which a member may have been running it.
+	// lastVersionWithoutImports is the last catalog version that had no unfinished imports.
 	lastActive   map[state.KeyspaceID]time.Time
 	cleanVersion catalogVersions
 }

@@ -188,7 +188,7 @@ type move struct {
 	from, to       *Driver
 	pacer          *pace.Pacer
 	ownEntries     uint64 // Raft entries that the copy itself has proposed
-	// frozenFor is how long writes were blocked.
+	// writesBlockedDuration is how long the source keyspace was frozen.
 	frozenFor time.Duration
 }
 
@@ -299,8 +299,8 @@ func (m *move) copyRevisions(ctx context.Context, after int64, put func(state.Im
 // copyRounds decides whether an online copy needs another round. Each round copies what was written during
 // the previous one.
 type copyRounds struct {
-	// completed counts the rounds, and stalled those that were not noticeably smaller than their predecessor.
-	// lastBytes is the size of the last round.
+	// completedRounds counts the rounds, and stalledRounds those that were not noticeably smaller than their
+	// predecessor. lastRoundBytes is the size of the last round.
 	completed, stalled, lastBytes int
 }
 

@@ -90,7 +90,7 @@ func (d *Driver) openAfter(ctx context.Context, caller auth.Identity, id state.K
 
 var errGroupNotOpen = errors.New("this member has not opened the group yet")
 
-// newMove returns the move that replaces a source keyspace with target.
+// newKeyspaceMove returns the keyspaceMove that replaces a source keyspace with target.
 func (g *Groups) newMove(target *state.Keyspace, caller auth.Identity) *move {
 	m := &move{groups: g, caller: caller, target: target, to: g.driverOf(target)}
 	if m.source = g.resolve(g.Machine().FindID(target.Info().Replaces)); m.source != nil {

@@ -19,10 +19,10 @@ type leaderState struct {
 	changed chan struct{} // closed at the next leader change
 	leader  uint64
 
-	// leases lists the lease registries for which this member is primary as the leader of term; it is nil on
-	// a follower. catalogChanges is Machine.CatalogChanges at the time the list was built. nextLeases is the
-	// position in leases at which expireLeases starts, so that a keyspace with many expired leases does not
-	// starve the others. All four are owned by the raft goroutine.
+	// leaseRegistries lists the lease registries for which this member is primary as the leader of
+	// leaderTerm; it is nil on a follower. catalogChangeCount is Machine.CatalogChanges at the time the list
+	// was built. nextRegistryIndex is the position in leaseRegistries at which expireLeases starts, so that a
+	// keyspace with many expired leases does not starve the others. All four are owned by the raft goroutine.
 	leases         []keyspaceLeases
 	term           uint64
 	catalogChanges uint64

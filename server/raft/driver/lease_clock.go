@@ -14,8 +14,8 @@ type leaseClock struct {
 	stallTolerance time.Duration
 
 	mu sync.Mutex
-	// A renewal that arrived at the time since is blocked until targetIndex is applied. pausedTotal is how
-	// long the clock had been paused before that.
+	// A renewal that arrived at renewalsBlockedSince is blocked until awaitedAppliedIndex is applied.
+	// totalPauseDuration is how long the clock had been paused before that.
 	since       time.Time
 	targetIndex uint64
 	pausedTotal time.Duration

@@ -39,8 +39,9 @@ func (d *Driver) flushWouldUnpinWAL() bool {
 	return last >= first && (d.walHeadroomBytes() < 0 || d.pinnedTruncationIndex(first, last) > 0)
 }
 
-// tickRetention is called on every tick. It wakes the flush goroutine if this group is idle or retains more
-// of the log than usual, because other groups may need the space even if this group receives no more writes.
+// tickRetention is called on every tick. It wakes the flush goroutine if this group is idle or retains extra
+// log entries, for example for a snapshot transfer, because other groups may need the space even if this
+// group receives no more writes.
 func (d *Driver) tickRetention() {
 	if d.retention.Tick(d.cfg.Runtime.Now()) || d.pinsWAL() || d.retention.RetainsForTransfers() {
 		signal(d.retention.Wake)

@@ -2,11 +2,11 @@ package driver
 
 import "metastore.io/metastore/server/raft/replica"
 
-// Manual is a Driver that starts no goroutines. The simulator does the work of the five goroutines by calling
-// their steps in any order. A step must return before the next step of the same goroutine starts.
+// ManualDriver is a Driver that starts no goroutines. The simulator does the work of the five goroutines by
+// calling their steps in any order. A step must return before the next step of the same goroutine starts.
 type Manual struct{ *Driver }
 
-// StartManually is used instead of Start, and returns the driver as a Manual.
+// StartManually is used instead of Start, and returns the driver as a ManualDriver.
 func (d *Driver) StartManually(p Peers, peerURLs map[uint64][]string) (Manual, error) {
 	d.attachTransport(p, peerURLs)
 	return Manual{d}, d.initialStep()
@@ -47,7 +47,7 @@ func takeSignal(wake <-chan struct{}) bool {
 	}
 }
 
-// Replica returns the driver's replica. It may be modified only through Do.
+// Replica returns the driver's replica. It may be modified only through ScheduleOnReplica.
 func (m Manual) Replica() *replica.Replica { return m.replica }
 
 // Do schedules f for the next raft step.

@@ -49,8 +49,8 @@ type Stats struct {
 	SlowApplies uint64
 	// LateHeartbeats counts the heartbeats that this member sent late as the leader.
 	LateHeartbeats uint64
-	// SlowReads counts the ReadIndex requests that were retried for lack of a response. FailedReads counts
-	// the linearizable reads that timed out or were canceled.
+	// SlowReadIndexCount counts the ReadIndex requests that were retried for lack of a response.
+	// FailedReadIndexCount counts the linearizable reads that timed out or were canceled.
 	SlowReads, FailedReads uint64
 	// InstallingSnapshot is set while a received snapshot is being installed.
 	InstallingSnapshot bool

@@ -53,8 +53,8 @@ type inbox struct {
 	// calls are functions that need the replica, such as completions from the WAL and apply goroutines and
 	// reports from the transport. They are never dropped.
 	calls []func(*replica.Replica) error
-	// exited lists the peers whose process has exited. It is handled after messages, which may include the
-	// last ones from those peers.
+	// exitedPeerIDs lists the peers whose process has exited. It is handled after the queued messages, which
+	// may include the last ones from those peers.
 	exited []uint64
 }
 

@@ -66,8 +66,8 @@ func (d *Driver) sendSnapshot(m *raftpb.Message) error {
 	return err
 }
 
-// leaderOnlyWriter fails once this member is no longer the leader of term. The receiver would eventually
-// discard the snapshot, and could not receive the new leader's snapshot in the meantime.
+// leaderOnlyWriter fails once this member is no longer the leader of leaderTerm. The receiver would
+// eventually discard the snapshot, and could not receive the new leader's snapshot in the meantime.
 type leaderOnlyWriter struct {
 	io.Writer
 	driver *Driver
@@ -87,7 +87,7 @@ type receivedSnapshot struct {
 	*replica.Import
 	// decided is closed once Raft has accepted or ignored the snapshot.
 	decided  chan struct{}
-	accepted bool // valid once decided is closed
+	accepted bool // valid once raftDecidedCh is closed
 	// reservedBytes is passed to releaseSnapshotSpace once the snapshot is installed or removed.
 	reservedBytes int64
 }

@@ -16,8 +16,8 @@ type spaceReservations struct {
 	check func(bytes int64) error
 
 	mu sync.Mutex
-	// flushBytes is the estimated size of the running flush, or 0. snapshotBytes is the size of the received
-	// snapshots that are stored, or about to be stored, next to the current engine.
+	// reservedFlushBytes is the estimated size of the running flush, or 0. reservedSnapshotBytes is the size
+	// of the received snapshots that are stored, or about to be stored, next to the current engine.
 	flushBytes, snapshotBytes int64
 }
 

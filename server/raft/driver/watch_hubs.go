@@ -8,8 +8,8 @@ import (
 	"metastore.io/metastore/server/store/watch"
 )
 
-// groupEvents routes the events of a group: those of the default keyspace go to Events, and all others to
-// watchHubs.
+// groupEvents routes the events of a group: those of the default keyspace go to WatchEventSink, and all
+// others to watchHubRegistry.
 type groupEvents struct {
 	Events
 	*watchHubs
@@ -24,15 +24,16 @@ type watchHubs struct {
 	// needsReconcile is set when a keyspace with a hub may have been deleted or moved, and the hub has not
 	// been updated yet.
 	needsReconcile atomic.Bool
-	// machine is the first group's state machine at the last tick, and catalogChanges is its CatalogChanges
-	// at that time.
+	// lastCatalogMachine is the first group's state machine at the last tick, and lastCatalogChangeCount is
+	// its CatalogChanges at that time.
 	machine        *state.Machine
 	catalogChanges uint64
 	// catalogChanged is closed at the next change of the catalog.
 	catalogChanged atomic.Pointer[chan struct{}]
 
 	mu sync.RWMutex
-	// byID indexes the hubs by the current keyspace ID, and byOrigin by Keyspace.origin.
+	// hubsByKeyspaceID indexes the hubs by the current keyspace ID, and hubsByOriginalID by
+	// Keyspace.originalID.
 	byID     map[state.KeyspaceID]*keyspaceHub
 	byOrigin map[state.KeyspaceID]*keyspaceHub
 }
@@ -42,9 +43,10 @@ type keyspaceHub struct {
 	id, origin state.KeyspaceID
 }
 
-// hubFor returns the hub of a keyspace, creating it if necessary. latest returns the keyspace's latest state.
-// hubFor holds mu while a new hub reads the current revision, so that all later events reach the hub. If a
-// snapshot replaces the state concurrently, either reset finds the hub or the hub starts from the new state.
+// getOrCreateHub returns the hub of a keyspace, creating it if necessary. latest returns the keyspace's
+// latest state. getOrCreateHub holds mu while a new hub reads the current revision, so that all later events
+// reach the hub. If a snapshot replaces the state concurrently, either resetAfterSnapshot finds the hub or
+// the hub starts from the new state.
 func (s *watchHubs) hubFor(latest func() *state.Keyspace, origin state.KeyspaceID) *watch.Hub {
 	if h := s.find(latest().ID()); h != nil {
 		return h.Hub
@@ -78,7 +80,7 @@ func (s *watchHubs) find(id state.KeyspaceID) *keyspaceHub {
 	return s.byID[id]
 }
 
-// PublishKeyspaces implements replica.Events.
+// PublishKeyspaces implements replica.WatchEventSink.
 func (s *watchHubs) PublishKeyspaces(events []state.KeyspaceEvents, deleted []*state.Keyspace) {
 	for _, e := range events {
 		if h := s.find(e.Keyspace.ID()); h != nil {
@@ -157,7 +159,7 @@ func (s *watchHubs) remove(h keyspaceHub) {
 	delete(s.byOrigin, h.origin)
 }
 
-// KeyspaceNeedsPrevKV implements replica.Events.
+// KeyspaceNeedsPrevKV implements replica.WatchEventSink.
 func (s *watchHubs) KeyspaceNeedsPrevKV(id state.KeyspaceID) bool {
 	h := s.find(id)
 	return h != nil && h.NeedsPrevKV()

@@ -17,7 +17,7 @@ var errStaleStream = errors.New("peer: the connection was not read for too long"
 type deadlineReader struct {
 	conn net.Conn
 	r    io.Reader // reads from conn
-	// lastRead is when the last read returned, and deadline is the current read deadline.
+	// lastReadAt is when the last read returned, and readDeadline is the current read deadline.
 	lastRead, deadline time.Time
 }
 

@@ -33,8 +33,8 @@ func (a *exitEvidence) recordDial(err error) {
 	}
 }
 
-// checkExited notifies the handler if a peer's process has exited. It is called whenever there may be new
-// evidence, and reports each exit once.
+// checkExited notifies the handler if a peer's process has exited. It is called after a dial fails or a
+// connection closes, and reports each exit once.
 func (t *Transport) checkExited(id uint64) {
 	if s := t.peer(id); s != nil && !t.hasInbound(id) && s.confirmExit() {
 		t.cfg.Handler.ProcessExited(id)

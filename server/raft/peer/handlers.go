@@ -42,9 +42,9 @@ func (t *Transport) validatePeer(next func(http.ResponseWriter, *http.Request, u
 		case t.cfg.Handler.RejectsAsRemoved(from):
 			http.Error(w, fmt.Sprintf("member %x was removed", from), http.StatusGone)
 		case RejectIfTooOld(w, r, t.cfg.Handler.Level()):
-			// The fault may be with this member, if it lost its data and bootstrapped a new cluster at the
-			// latest feature level. The handler can detect that from the request alone, even from the first
-			// release, which sends no URLs.
+			// This member may be the one that is wrong, if it lost its data and bootstrapped a new cluster at
+			// the latest feature level. The handler can detect that from the request alone, even from the
+			// first release, which sends no URLs.
 			t.cfg.Handler.LearnURLs(from, strings.FieldsFunc(r.Header.Get(headerURLs), func(c rune) bool { return c == ',' }))
 		default:
 			if urls := r.Header.Get(headerURLs); urls != "" {

@@ -20,9 +20,11 @@ type ClusterInfo struct {
 	Members   []MemberInfo `json:"members"`
 	// Level is the cluster's feature level. 0 means the first level.
 	Level state.Level `json:"level,omitempty"`
-	// InitialLevel is datadir.Marker.InitialLevel, which a new member inherits.
+	// InitialFeatureLevel is the highest feature level that the cluster may reach without an explicit
+	// upgrade. A new member stores it in its data directory.
 	InitialLevel state.Level `json:"initialLevel,omitempty"`
-	// SinceMillis is datadir.Marker.SinceMillis, which a new member inherits.
+	// SinceMillis is when the cluster first started after it was created, restored or forced. A new member
+	// stores it in its data directory.
 	SinceMillis int64 `json:"sinceMillis,omitempty"`
 	// Responder describes the responding member. It is nil if that member's version does not report it.
 	Responder *Responder `json:"answerer,omitempty"`

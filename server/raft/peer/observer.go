@@ -16,8 +16,8 @@ type Observer interface {
 type PeerObserver interface {
 	// Connected is called when the stream connection to the peer is established or lost.
 	Connected(connected bool)
-	// Sent and Received report the bytes of Raft messages. An error means that a message was dropped or a
-	// connection failed.
+	// ObserveSend and ObserveReceive report the bytes of Raft messages. An error means that a message was
+	// dropped or a connection failed.
 	Sent(sizeBytes int, err error)
 	Received(sizeBytes int, err error)
 	// RoundTrip reports the network round-trip time to the peer.

@@ -71,7 +71,7 @@ type sender struct {
 	// predecessor is the sender for the peer's old URLs, or nil. It carries the messages until this sender is
 	// connected. Lock order: this sender's mu before the predecessor's.
 	predecessor *sender
-	// draining is set if the sender stops once its queue is empty.
+	// isDraining is set if the sender stops once its queue is empty.
 	draining bool
 	// outage is owned by the goroutine that executes run.
 	outage outage
@@ -251,7 +251,7 @@ func (s *sender) handleDisconnect(err error) {
 	wasConnected := !s.connectedAt.IsZero()
 	s.mu.Unlock()
 	if wasConnected && !errors.Is(err, errReplaced) {
-		s.transport.cfg.Handler.Disconnected(s.id) // before returnProposal, which clears the doubt for proposals that were never sent
+		s.transport.cfg.Handler.Disconnected(s.id) // before returnUnsentProposal, which marks the proposals that were never sent as safe to retry
 	}
 	s.mu.Lock()
 	s.connectedAt = time.Time{}

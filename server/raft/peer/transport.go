@@ -91,7 +91,7 @@ type Handler interface {
 	// that peer's other messages.
 	MessageInProgress(id uint64)
 	// ProcessExited is called when a peer's process has exited. All messages from that peer have already been
-	// passed to Receive.
+	// passed to ReceiveMessage.
 	ProcessExited(id uint64)
 	// RejectsAsRemoved reports whether to reject a member's requests and tell it that it was removed.
 	RejectsAsRemoved(id uint64) bool
@@ -127,7 +127,7 @@ type Transport struct {
 	client *http.Client
 	ctx    context.Context
 	cancel context.CancelFunc
-	// switchTimeout is urlSwitchTimeout, except in tests.
+	// urlSwitchTimeout has the value of the constant of the same name, except in tests.
 	switchTimeout time.Duration
 
 	mu sync.Mutex

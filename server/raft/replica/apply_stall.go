@@ -24,10 +24,10 @@ type applyStallDetector struct {
 	// peerApplied holds the applied index of each member that has responded to this leader, or 0 if the
 	// member does not report it.
 	peerApplied map[uint64]uint64
-	// applied is this member's applied index at the last tick. targetIndex is the last index that it could
-	// have applied when it stalled, or 0 if it is not stalled.
+	// lastAppliedIndex is this member's applied index at the last tick. stalledTargetIndex is the last index
+	// that it could have applied when it stalled, or 0 if it is not stalled.
 	applied, targetIndex uint64
-	// ticks counts the ticks since another voter was first known to have applied targetIndex.
+	// ticks counts the ticks since another voter was first known to have applied stalledTargetIndex.
 	ticks int
 }
 

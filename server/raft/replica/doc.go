@@ -4,11 +4,12 @@
 // ticks, so that package driver in production and the simulator in tests run the same code.
 //
 // Two goroutines share a replica: the raft goroutine calls the methods of Replica, and the apply goroutine
-// those of Applier. Proposals and Reads have their own locks and may be called from any goroutine.
+// those of Applier. ProposalTracker and ReadIndexTracker have their own locks and may be called from any
+// goroutine.
 //
-// A put flows as follows. Proposals.Add queues the command. Replica.Ready batches all queued commands into
-// one entry, and returns it for the WAL and the peers. Once a quorum has the entry, Ready returns it for the
-// Applier. Applying it completes the Waiter that Add returned.
+// A put flows as follows. ProposalTracker.Add queues the command. Replica.Ready batches all queued commands
+// into one entry, and returns it for the WAL and the peers. Once a quorum has the entry, Ready returns it for
+// the Applier. Applying it completes the ProposalWaiter that Add returned.
 //
 // Raft keeps a leader as long as it sends heartbeats, even if it makes no progress. A leader therefore
 // transfers leadership by itself when its disk stalls (diskStallDetector) or apply does (applyStallDetector),

@@ -31,8 +31,8 @@ type earlyElection struct {
 	maxTicks int
 	// remainingTicks counts down from maxTicks. It is 0 if no early election is in progress.
 	remainingTicks int
-	// order lists the remaining voters in the order in which they campaign. waitTicks counts down until this
-	// member campaigns.
+	// campaignOrderIDs lists the remaining voters in the order in which they campaign. ticksUntilCampaign
+	// counts down until this member campaigns.
 	order     []uint64
 	waitTicks int
 	// supported is the candidate that this member supports for another supportTicks ticks.

@@ -23,7 +23,7 @@ import (
 //	                               its digits in hexadecimal, and a newline;
 //	                               the first versions wrote no checksum
 //	dir/<number>/                  the current engine
-//	dir/<number>.index             its index checkpoint; see Checkpoint
+//	dir/<number>.index             its index checkpoint; see IndexCheckpoint
 //	dir/<other number>/            incomplete or replaced; removed at the next startup
 type Engines struct {
 	// HasCheckpointSpace reports whether the volume has space for index checkpoints in addition to the next

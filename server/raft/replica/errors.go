@@ -8,8 +8,8 @@ import (
 // Errors of requests to a replica. A write that fails with any error other than ErrTooManyRequests may still
 // take effect.
 //
-// Members match some of these errors by text across the peer protocol (see wireErrors in package driver), so
-// those texts must not change.
+// Members match some of these errors by text across the peer protocol (see errorsMatchedByText in package
+// driver), so those texts must not change.
 var (
 	// ErrTooManyRequests means that this member has too many pending proposals. Nothing was proposed.
 	ErrTooManyRequests = errors.New("replica: too many requests")

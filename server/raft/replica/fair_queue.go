@@ -48,7 +48,7 @@ func (l *fairQueue) admits(id state.KeyspaceID, limitBytes int) bool {
 	return p == nil || p.count < maxPending/keyspaceLimitDivisor && p.bytes < limitBytes/keyspaceLimitDivisor
 }
 
-// account adds a waiter to pending if n is 1, and removes it if n is -1.
+// account adds a waiter to pendingUsageByKeyspace if n is 1, and removes it if n is -1.
 func (l *fairQueue) account(w *Waiter, n int) {
 	id := w.command.Keyspace
 	if id == state.DefaultKeyspace {

@@ -90,7 +90,7 @@ type Checkpoint struct {
 	hasSpace func() bool
 }
 
-// NewCheckpoint returns a Checkpoint for the current engine. It does not write anything yet.
+// NewCheckpoint returns an IndexCheckpoint for the current engine. It does not write anything yet.
 func (e *Engines) NewCheckpoint() Checkpoint {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -11,27 +11,28 @@ import (
 // may be lost silently. The follower cannot resend them, because the leader may have received them after all.
 // It can, however, detect the loss early, so that clients need not wait for the request timeout: a proposal
 // that the leader received appears in the follower's log before all proposals that the leader received later.
-// Until then, the proposal is "in doubt".
+// Until then, the proposal counts as possibly lost.
 
-// maxDoubtTicks is how many ticks a follower waits for an in-doubt proposal to appear in its log. A leader
-// that has reconnected sends its log within two ticks.
+// maxDoubtTicks is how many ticks a follower waits for a possibly lost proposal to appear in its log. A
+// leader that has reconnected sends its log within two ticks.
 const maxDoubtTicks = 5
 
-// disconnect records this member's state when the connection to the leader closed, which put proposals in
-// doubt.
+// leaderDisconnect records this member's state when the connection to the leader closed, which may have lost
+// forwarded proposals.
 type disconnect struct {
-	// term is the Raft term at that time, and nextSeq the next sequence number.
+	// term is the Raft term at that time, and nextProposalSeq the next sequence number.
 	term, nextSeq uint64
-	// tick is the value of doubtTracker.ticks at that time.
+	// tick is the value of lostProposalDetector.elapsedTicks at that time.
 	tick int
 }
 
-// doubtTracker is the part of Proposals that times out in-doubt proposals.
+// lostProposalDetector is the part of ProposalTracker that times out proposals that may have been lost in a
+// disconnect.
 type doubtTracker struct {
-	// active is set while any proposal is in doubt. It is written with Proposals.mu held.
+	// active is set while any proposal may have been lost. It is written with ProposalTracker.mu held.
 	active atomic.Bool
-	// ticks counts the ticks during which a leader was known and proposals were in doubt. It is guarded by
-	// Proposals.mu.
+	// ticks counts the ticks during which a leader was known and proposals were possibly lost. It is guarded
+	// by ProposalTracker.mu.
 	ticks int
 }
 
@@ -41,8 +42,8 @@ type formerLeader struct {
 	id, endSeq uint64
 }
 
-// disconnected puts the proposals before endSeq in doubt, because the connection over which they were
-// forwarded has closed.
+// markInFlightAsPossiblyLost marks the proposals before endSeq as possibly lost, because the connection over
+// which they were forwarded has closed.
 func (p *Proposals) disconnected(term, endSeq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -55,7 +56,8 @@ func (p *Proposals) disconnected(term, endSeq uint64) {
 	}
 }
 
-// markUnsent records that a proposal was never sent. It is no longer in doubt, and will be proposed again.
+// markUnsent records that a proposal was never sent. It no longer counts as possibly lost, and will be
+// proposed again.
 func (p *Proposals) markUnsent(firstSeq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -64,7 +66,7 @@ func (p *Proposals) markUnsent(firstSeq uint64) {
 	}
 }
 
-// observeAppend inspects entries that are being appended to this member's log. It fails the in-doubt
+// observeAppend inspects entries that are being appended to this member's log. It fails the possibly lost
 // proposals that would have preceded them but are missing.
 func (p *Proposals) observeAppend(entries ...*raftpb.Entry) {
 	var lastTerm, newestSeq uint64
@@ -88,8 +90,8 @@ func (p *Proposals) observeAppend(entries ...*raftpb.Entry) {
 	deliverReplies(lost, connectionLost)
 }
 
-// tick fails the proposals that have been in doubt for too long. It is called on every tick while a leader is
-// known.
+// tick fails the possibly lost proposals that have not appeared in the log within lostProposalTimeoutTicks.
+// It is called on every tick while a leader is known.
 func (p *Proposals) tick() {
 	if !p.doubts.active.Load() {
 		return
@@ -103,8 +105,8 @@ func (p *Proposals) tick() {
 
 func connectionLost(int) Reply { return Reply{Err: ErrConnectionLost} }
 
-// finishLost finishes and returns the waiters of the in-doubt proposals for which isLost returns true. The
-// caller must hold mu, and call deliverReplies after releasing it.
+// finishLost finishes and returns the waiters of the possibly lost proposals for which isLost returns true.
+// The caller must hold mu, and call deliverReplies after releasing it.
 func (p *Proposals) finishLost(isLost func(*disconnect) bool) (waiters []*Waiter) {
 	if !p.doubts.active.Load() {
 		return nil

@@ -55,7 +55,7 @@ type Proposals struct {
 	builder entryBuilder
 	// changes holds the queued membership changes. Each needs its own entry.
 	changes []*Waiter
-	// abandoned counts the abandoned waiters that are still in queued and changes.
+	// abandoned counts the abandoned waiters that are still in queuedCommands and queuedMemberChanges.
 	abandoned int
 	// nextSeq is written only by the raft goroutine, which may read it without mu.
 	nextSeq uint64
@@ -64,8 +64,8 @@ type Proposals struct {
 	// inflight holds the proposed entries by their first sequence number.
 	inflight map[uint64]*pendingEntry
 	doubts   doubtTracker
-	// pending counts the unfinished waiters, and pendingBytes is the size of their commands. Counts reads
-	// pending and failed without mu.
+	// pendingCount counts the unfinished waiters, and pendingBytes is the size of their commands.
+	// PendingAndFailedCounts reads pendingCount and failedCount without mu.
 	pending      atomic.Int64
 	pendingBytes int
 	stopped      bool
@@ -73,7 +73,7 @@ type Proposals struct {
 	added        uint64
 }
 
-// NewProposals returns the Proposals for one run of a member. origin must never have been used before.
+// NewProposals returns the ProposalTracker for one run of a member. origin must never have been used before.
 func NewProposals(origin state.Origin) *Proposals {
 	return &Proposals{origin: origin, nextSeq: 1, limitBytes: maxPendingBytes, inflight: map[uint64]*pendingEntry{}, queued: newFairQueue()}
 }
@@ -222,7 +222,7 @@ func (p *Proposals) Stop() {
 }
 
 // takeEntry builds an entry from queued commands, and returns its data and first sequence number. data is nil
-// if no command is queued. If Raft drops the entry, the caller must call requeue.
+// if no command is queued. If Raft drops the entry, the caller must call requeueEntry.
 func (p *Proposals) takeEntry() (data []byte, firstSeq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

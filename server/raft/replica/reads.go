@@ -18,19 +18,20 @@ type Reads struct {
 	mu sync.Mutex
 	// waiting holds the reads for the next round.
 	waiting []chan error
-	// round holds the reads of the round in flight, and roundSeq is its sequence number.
+	// inflightReadChs holds the reads of the round in flight, and inflightRoundSeq is its sequence number.
 	round    []chan error
 	roundSeq uint64
 	// roundTicks counts the ticks since the round started.
 	roundTicks int
 	// confirmed holds the rounds whose read index is known but not yet applied.
 	confirmed []confirmedRound
-	// abandoned holds the abandoned reads until they are removed from waiting, round and confirmed.
+	// abandoned holds the abandoned reads until they are removed from queuedReadChs, inflightReadChs and
+	// confirmedRounds.
 	abandoned map[<-chan error]struct{}
 	applied   uint64
 	// isSoleVoter is set if this member is the only voter and, as the leader, has committed an entry in its
-	// term, so that no other member can commit entries. committed is at least the commit index that any other
-	// member knows.
+	// term, so that no other member can commit entries. commitIndex is at least the commit index that any
+	// other member knows.
 	isSoleVoter bool
 	committed   uint64
 	stopped     bool
@@ -51,7 +52,7 @@ const readRetryTicks = 5
 // leader or the disk is stalled.
 const maxAbandonedReads = 1024
 
-// NewReads returns the Reads for one run of a member.
+// NewReads returns the ReadIndexTracker for one run of a member.
 func NewReads(origin state.Origin, applied uint64) *Reads {
 	return &Reads{origin: origin, applied: applied, abandoned: map[<-chan error]struct{}{}}
 }

@@ -18,8 +18,9 @@ var ErrLogInconsistent = errors.New("replica: the WAL does not match the state m
 // entries.
 var ErrDataLost = errors.New("replica: this member has started before and its data is gone")
 
-// Recover checks that the WAL and the state machine are consistent. It repairs one case: if the member
-// crashed after installing a snapshot but before resetting its log, Recover resets the log.
+// ReconcileLogWithState checks that the WAL and the state machine are consistent. It repairs one case: if the
+// member crashed after installing a snapshot but before resetting its log, ReconcileLogWithState resets the
+// log.
 func Recover(log *wal.Log, m *state.Machine) error {
 	group := GroupLog(log, m.Group())
 	applied, appliedTerm := m.Applied()
@@ -54,7 +55,7 @@ func Recover(log *wal.Log, m *state.Machine) error {
 	}})
 }
 
-// replayBatchBytes limits the entries that Replay and CheckLog hold in memory.
+// replayBatchBytes limits the entries that ReplayLog and CheckLog hold in memory.
 const replayBatchBytes = 4 << 20
 
 // Replay applies the log's entries up to last, even if they are not known to be committed. It is used to
@@ -76,8 +77,8 @@ func Replay(log *wal.Group, m *state.Machine, last uint64) error {
 	})
 }
 
-// CheckLog reads and decodes all entries of a log that Recover has accepted, and checks that the hard state
-// is consistent with them.
+// CheckLog reads and decodes all entries of a log that ReconcileLogWithState has accepted, and checks that
+// the hard state is consistent with them.
 func CheckLog(log *wal.Group) error {
 	first, last := log.FirstIndex(), log.LastIndex()
 	var term uint64

@@ -55,9 +55,9 @@ type Replica struct {
 	storage *storage
 	logger  *slog.Logger
 
-	// pendingAppends counts the Appends that were returned by Ready and are not durable yet.
+	// pendingAppends counts the append batches that were returned by Ready and are not durable yet.
 	pendingAppends int
-	// pendingConfChanges counts the outstanding Applies that contain a membership change.
+	// pendingConfChanges counts the outstanding apply batches that contain a membership change.
 	pendingConfChanges int
 	// mayPropose is set on a leader when an append with entries completes while another is pending. It is
 	// cleared when the leader proposes commands.
@@ -72,7 +72,7 @@ type Replica struct {
 	// proposedChangeSeq is the sequence number of a membership change that should appear in the next append,
 	// or 0.
 	proposedChangeSeq uint64
-	// leader is the current leader's ID, or 0 if none is known. lastLeader is its predecessor.
+	// leaderID is the current leader's ID, or 0 if none is known. previousLeader is its predecessor.
 	leader        uint64
 	lastLeader    formerLeader
 	leaderChanges uint64
@@ -80,7 +80,7 @@ type Replica struct {
 	// isSoleVoter is set if this member is the leader and the only voter.
 	isSoleVoter bool
 	clusterID   uint64
-	// term and vote are taken from the last append that had a hard state.
+	// term and votedForID are taken from the last append that had a hard state.
 	term, vote uint64
 	// retries holds the proposals that Raft dropped or the transport could not send.
 	retries       retryQueue
@@ -88,7 +88,7 @@ type Replica struct {
 	status        atomic.Pointer[Status]
 }
 
-// New creates a replica from a log and a state machine that Recover has made consistent.
+// New creates a replica from a log and a state machine that ReconcileLogWithState has made consistent.
 func New(c Config) (*Replica, error) {
 	m := c.Machine.Load()
 	applied, _ := m.Applied()
@@ -408,8 +408,8 @@ func (r *Replica) applyWork(m *raftpb.Message) *Apply {
 	return &Apply{Entries: entries, response: m.GetResponses()[0]}
 }
 
-// AppendDone notifies Raft that an Append is durable, and returns the messages to peers that were waiting for
-// it.
+// AppendDone notifies Raft that an AppendBatch is durable, and returns the messages to peers that were
+// waiting for it.
 func (r *Replica) AppendDone(a *Append) ([]*raftpb.Message, error) {
 	r.pendingAppends--
 	r.mayPropose = r.pendingAppends > 0 && (r.mayPropose || len(a.Write.Entries) > 0)
@@ -428,7 +428,7 @@ func (r *Replica) AppendDone(a *Append) ([]*raftpb.Message, error) {
 	return out, nil
 }
 
-// ApplyDone notifies Raft that an Apply was applied and published, and applies its membership changes to
+// ApplyDone notifies Raft that an ApplyBatch was applied and published, and applies its membership changes to
 // Raft's configuration.
 func (r *Replica) ApplyDone(a *Apply, done Applied) error {
 	if a.after != nil {

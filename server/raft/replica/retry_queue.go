@@ -17,8 +17,9 @@ type retryQueue struct {
 	// own lists this member's entries by first sequence number. Their commands are requeued on the next tick,
 	// since the leader is unlikely to be reachable sooner.
 	own []uint64
-	// blocked is set if entries could not be sent to the current leader. Only one entry per tick is then
-	// proposed, as a probe, until one is sent. probed is set if that has happened since the last tick.
+	// isLeaderUnreachable is set if entries could not be sent to the current leader. Only one entry per tick
+	// is then proposed, as a probe, until one is sent. sentProbeThisTick is set if that has happened since
+	// the last tick.
 	blocked, probed bool
 	// forwarded holds the entries of other members, oldest first.
 	forwarded      []retryEntry

@@ -11,7 +11,7 @@ type Status struct {
 	ClusterID, ID uint64
 	// Leader is 0 while no leader is known.
 	Leader, Term uint64
-	// Invariant: Applied <= Committed.
+	// Invariant: AppliedIndex <= CommitIndex.
 	Committed, Applied uint64
 	// Learner is set if this member is not a voter. It is also set while a new member is waiting for its
 	// first snapshot, since it does not know its role yet.
@@ -37,7 +37,8 @@ type GroupStatus struct {
 	// Keyspaces is the number of keyspaces in the group, excluding the default one.
 	Keyspaces int
 	SizeBytes int64
-	// LogIndex and LogTerm identify the last entry in this member's log, whether or not it is committed.
+	// LastLogIndex and LastLogTerm identify the last entry in this member's log, whether or not it is
+	// committed.
 	LogIndex, LogTerm uint64
 }
 

@@ -27,8 +27,8 @@ type storage struct {
 }
 
 // detectLostEntries reports whether a leader's message shows that this member has lost entries, for example
-// because its disk was rolled back to older contents, and if so sets err. A heartbeat's commit index never
-// exceeds the last entry that this member acknowledged in the leader's term. Raft would panic on such a
+// because its disk was rolled back to older contents, and if so sets fatalErr. A heartbeat's commit index
+// never exceeds the last entry that this member acknowledged in the leader's term. Raft would panic on such a
 // message.
 func (s *storage) detectLostEntries(m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgHeartbeat {

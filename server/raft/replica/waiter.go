@@ -21,16 +21,17 @@ type Reply struct {
 // Receiver receives the reply to a proposal. Receive must not block.
 type Receiver interface{ Receive(r Reply) }
 
-// replyChan is the Receiver for callers that wait on a channel.
+// replyChan is the ReplyReceiver for callers that wait on a channel.
 type replyChan chan Reply
 
-// Receive implements Receiver.
+// Receive implements ReplyReceiver.
 func (c replyChan) Receive(r Reply) { c <- r }
 
-// Waiter represents a pending proposal on the member that made it. It receives exactly one Reply, unless it
-// is abandoned first.
+// Waiter represents a pending proposal on the member that made it. It receives exactly one ProposalReply,
+// unless it is abandoned first.
 type Waiter struct {
-	// Deadline is the client's deadline, which may be set before AddAsync; see Proposals.Expired.
+	// Deadline is the client's deadline, which may be set before AddAsync; see
+	// ProposalTracker.ExpiredWaiters.
 	Deadline time.Time
 	// StartedAt is when the request started. AddAsync sets it if it is zero.
 	StartedAt time.Time
@@ -41,13 +42,13 @@ type Waiter struct {
 	// receiver receives the reply. finishAll sets it to nil if the waiter was abandoned.
 	receiver Receiver
 	reply    replyChan // returned by Done; nil for AddAsync
-	// finished is set once the waiter has a reply or was abandoned. It is guarded by Proposals.mu.
+	// finished is set once the waiter has a reply or was abandoned. It is guarded by ProposalTracker.mu.
 	finished bool
 	// entry is the entry that contains the proposal, or nil if it has not been proposed yet. It is guarded by
-	// Proposals.mu.
+	// ProposalTracker.mu.
 	entry *pendingEntry
 	// canceled is set if Cancel was called after the reply, and onCancel is the function passed to OnCancel.
-	// Both are guarded by Proposals.mu.
+	// Both are guarded by ProposalTracker.mu.
 	canceled bool
 	onCancel func()
 }

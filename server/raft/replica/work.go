@@ -27,8 +27,8 @@ type Append struct {
 	durable chan struct{}
 }
 
-// MarkDurable signals that Write is durable. The goroutine that performs the append must call it once, before
-// AppendDone and before the next append.
+// MarkDurable signals that WALWrite is durable. The goroutine that performs the append must call it once,
+// before AppendDone and before the next append.
 func (a *Append) MarkDurable() {
 	if a.durable != nil {
 		close(a.durable)

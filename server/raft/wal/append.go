@@ -49,9 +49,9 @@ func (l *Log) write(writes []Write) error {
 	return l.writeMark()
 }
 
-// writeMark writes a mark after the append that was just synced. If the process is killed, the mark proves
-// that the append was complete, so that corruption in it is not mistaken for a torn write. The mark is not
-// synced, and the next append overwrites it.
+// writeSyncMark writes an empty record, the sync mark, after the append that was just synced. If the process
+// is killed, recovery knows from the mark that the append was complete, and so does not mistake corruption in
+// it for a torn write. The mark is not synced, and the next append overwrites it.
 func (l *Log) writeMark() error {
 	s := l.tail()
 	mark := appendRecord(make([]byte, 0, recordHeaderBytes), s.end, s.checksumSeed, l.nextAppend, true, &record{kind: recordMark})
@@ -61,7 +61,8 @@ func (l *Log) writeMark() error {
 	return nil
 }
 
-// seal writes the compactions and hard states that are only in memory, followed by a mark.
+// flushAndMarkSynced writes the compactions and hard states that are only in memory, followed by a sync mark,
+// which tells recovery that all earlier records were synced.
 func (l *Log) seal() error {
 	compactions := l.takeCompactions()
 	if l.sealed && len(compactions) == 0 {
@@ -90,7 +91,7 @@ func (l *Log) seal() error {
 // compaction and hard state records in it.
 func maxAppendBytes(writes []Write, smallRecords int) int64 {
 	const perRecord = recordHeaderBytes + hardStateBytes + entriesHeaderBytes + recordAlignBytes
-	n := int64(smallRecords+1) * perRecord // plus a mark
+	n := int64(smallRecords+1) * perRecord // plus the sync mark that follows the append
 	for i := range writes {
 		w := &writes[i]
 		n += 2 * perRecord // a reset, plus entries or a hard state
@@ -170,7 +171,7 @@ func (l *Log) planWrite(g *Group, w *Write) error {
 	return nil
 }
 
-// addRecord adds a record to the append, and applies it to the group's recorded state. With withHard, the
+// addRecord adds a record to the append, and applies it to the group's durableState. With withHard, the
 // record also carries the latest hard state, unless that is already recorded.
 func (l *Log) addRecord(g *Group, c record, withHard bool) error {
 	c.group = g.id
@@ -246,7 +247,7 @@ func (l *Log) commit() error {
 
 func (l *Log) writeSynced(s *segment, b []byte) error {
 	before := s.sizeBytes
-	if err := l.grow(s, s.end+int64(len(b))+recordHeaderBytes); err != nil { // plus the mark that follows
+	if err := l.grow(s, s.end+int64(len(b))+recordHeaderBytes); err != nil { // plus the sync mark that follows
 		return err
 	}
 	l.sizeBytes.Add(s.sizeBytes - before)

@@ -37,7 +37,7 @@ func decodePayload(h recordHeader, payload []byte, base int64) (record, error) {
 	return c, nil
 }
 
-// decoder decodes a payload. Once malformed is set, all its methods return zero values.
+// payloadDecoder decodes a payload. Once isMalformed is set, all its methods return zero values.
 type decoder struct {
 	rest      []byte
 	offset    int64

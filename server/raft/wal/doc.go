@@ -48,7 +48,7 @@
 //	4 compact     index 8, term 8: entries up to index are no longer needed
 //	5 checkpoint  index 8, term 8 of the last compacted entry, last index 8:
 //	              the group's state before this segment
-//	6 mark        nothing; group 0: everything before it was synced
+//	6 sync mark   nothing; group 0: everything before it was synced
 //
 // The bytes after the last record are zeros, or the old records of a recycled file. Old records never pass
 // verification: two epochs of one log differ only in their lower 32 bits, and CRC32 detects every difference
@@ -78,10 +78,10 @@
 // header, a gap in the sequence of segments or appends, a record that contradicts the preceding state, or
 // missing entries that were not compacted.
 //
-// Open and Close write a mark, which is an append without content. Every synced Append is also followed by a
-// mark. That mark is not synced, but the operating system writes it even if the process is killed. The next
-// Append overwrites it; if that Append goes into a new segment, the mark stays and is ignored. As a result,
-// only corruption of the last append before a power failure can be mistaken for a torn tail.
+// Open and Close write a sync mark, which is an append without content. Every synced Append is also followed
+// by a sync mark. That mark is not synced, but the operating system writes it even if the process is killed.
+// The next Append overwrites it; if that Append goes into a new segment, the mark stays and is ignored. As a
+// result, only corruption of the last append before a power failure can be mistaken for a torn tail.
 //
 // # Failure
 //

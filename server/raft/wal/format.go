@@ -138,13 +138,13 @@ func hardStateOf(h *raftpb.HardState) hardState {
 type record struct {
 	kind  recordType
 	group GroupID
-	// hard is nil if the record does not change the hard state.
+	// hardState is nil if the record does not change the hard state.
 	hard *hardState
-	// pos is the position of a reset or a compaction, or the last compacted position of a checkpoint.
+	// logPosition is the position of a reset or a compaction, or the last compacted position of a checkpoint.
 	// lastIndex is the last index of a checkpoint.
 	pos       Position
 	lastIndex uint64
-	// entries have consecutive indexes, and extents[i] locates entries[i] in the segment.
+	// entries have consecutive indexes, and entryExtents[i] locates entries[i] in the segment.
 	entries []*raftpb.Entry
 	extents []extent
 }
@@ -175,8 +175,8 @@ func (c *record) payloadBytes() int64 {
 	return n
 }
 
-// appendRecord appends the encoding of c to dst, and sets c.extents. base is the offset in the segment at
-// which dst will be written.
+// appendRecord appends the encoding of c to dst, and sets c.entryExtents. base is the offset in the segment
+// at which dst will be written.
 func appendRecord(dst []byte, base int64, checksumSeed uint32, number uint64, last bool, c *record) []byte {
 	le := binary.LittleEndian
 	start := len(dst)

@@ -25,26 +25,26 @@ type Group struct {
 	// pinsSegments is the result of PinsSegments.
 	pinsSegments atomic.Bool
 
-	// recorded is the state that replaying the records on disk would produce. latestHard is the latest hard
-	// state, whose commit index may not be on disk yet. firstSegment is the first segment with entries that
-	// recorded needs, or 0 if there is none. All three are owned by the goroutine that runs Append, Open or
-	// Close.
+	// durableState is the state that replaying the records on disk would produce. latestHardState is the
+	// latest hard state, whose commit index may not be on disk yet. firstNeededSegmentSeq is the first
+	// segment with entries that durableState needs, or 0 if there is none. All three are owned by the
+	// goroutine that runs Append, Open or Close.
 	recorded     groupState
 	latestHard   hardState
 	firstSegment uint64
 
 	mu        sync.RWMutex // guards the fields below; never held across I/O
 	hard      hardState
-	compacted Position // at or after recorded.compacted
-	// locations[i] locates entry compacted.Index+1+i. Invariant: no entry is in an earlier segment than its
-	// predecessor, because overwriting an entry removes all later ones.
+	compacted Position // at or after durableState.lastCompacted
+	// entryLocations[i] locates entry lastCompacted.Index+1+i. Invariant: no entry is in an earlier segment
+	// than its predecessor, because overwriting an entry removes all later ones.
 	locations []entryLocation
 	// compactedBytes is the cumulativeBytes of the last compacted entry.
 	compactedBytes int64
 	// cache holds a suffix of the log in memory.
 	cache      []*raftpb.Entry
 	cacheBytes int64
-	// compacting is set while the group is in Log.compactions.
+	// compacting is set while the group is in Log.groupsWithPendingCompaction.
 	compacting bool
 }
 
@@ -122,8 +122,8 @@ func (g *Group) cumulativeBytesAt(i uint64) int64 {
 	return g.locations[i-g.compacted.Index-1].cumulativeBytes
 }
 
-// publish makes a record in seg visible to readers. The record must already have been applied to g.recorded.
-// publish fails only if entries that the record overwrites were compacted concurrently.
+// publishRecord makes a record in seg visible to readers. The record must already have been applied to
+// g.durableState. publishRecord fails only if entries that the record overwrites were compacted concurrently.
 func (g *Group) publish(c *record, seg *segment, cacheLimit int64) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -165,8 +165,8 @@ func (g *Group) publishHard() {
 	g.hard = g.latestHard.withMinCommit(g.compacted.Index)
 }
 
-// initFromCheckpoint allocates placeholders for the entries that a checkpoint claims. This has an effect only
-// in the first segment of a recovery; afterwards the entries exist.
+// initFromCheckpoint allocates placeholders for the entries that a checkpoint says the group has. This has an
+// effect only in the first segment of a recovery; afterwards the entries exist.
 func (g *Group) initFromCheckpoint(c *record) {
 	if len(g.locations) == 0 && g.compacted == (Position{}) {
 		g.compacted = c.pos
@@ -191,7 +191,7 @@ func (g *Group) addEntries(c *record, seg *segment, cacheLimit int64) {
 	g.trimCache(n)
 }
 
-// trimCache evicts the n oldest entries. The caller must have subtracted them from cacheBytes.
+// trimCache evicts the n oldest entries. The caller must have subtracted them from entryCacheBytes.
 func (g *Group) trimCache(n int) {
 	clear(g.cache[:n])
 	if n == len(g.cache) {
@@ -250,7 +250,7 @@ func (g *Group) dropAll(at Position) {
 }
 
 // compact hides the entries up to index from readers. If enqueue is set, the caller must add the group to
-// Log.compactions.
+// Log.groupsWithPendingCompaction.
 func (g *Group) compact(index uint64) (enqueue bool, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

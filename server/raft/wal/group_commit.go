@@ -15,7 +15,7 @@ type groupCommit struct {
 // appendBatch is the combined append of several callers. The first caller performs it for all.
 type appendBatch struct {
 	writes []Write
-	// start is closed when the batch may be written, and done when it has completed with err.
+	// startCh is closed when the batch may be written, and doneCh when it has completed with err.
 	start, done chan struct{}
 	err         error
 }

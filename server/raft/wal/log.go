@@ -51,15 +51,15 @@ func (nopObserver) Appended(int, time.Duration, time.Duration) {}
 type Write struct {
 	Group GroupID
 	// HardState is nil if it is unchanged. If only the commit index has changed, it is not written to disk
-	// immediately unless Durable is set; see the package documentation.
+	// immediately unless SyncCommitIndex is set; see the package documentation.
 	HardState *raftpb.HardState
 	// Durable forces the commit index of HardState to disk.
 	Durable bool
 	// Entries have consecutive indexes, and overwrite the log from the first of them. The log retains them,
 	// so the caller must not modify them.
 	Entries []*raftpb.Entry
-	// Reset, if set, removes all entries before Entries are added, and restarts the log after this position.
-	// The hard state is kept.
+	// ResetTo, if set, removes all entries before Entries are added, and restarts the log after this
+	// position. The hard state is kept.
 	Reset *Position
 }
 
@@ -83,7 +83,7 @@ type Log struct {
 	segments   []*segment // live segments, consecutive and in order; the last is written to
 	spares     []string   // paths of the files that are kept for reuse
 	nextAppend uint64     // the number of the next append
-	sealed     bool       // the last append is a mark, and nothing is waiting to be written
+	sealed     bool       // the last append is a sync mark, and nothing is waiting to be written
 	mayReclaim bool       // some segments may no longer be needed
 	buf        []byte
 	records    []record
@@ -156,8 +156,8 @@ func (l *Log) Compact(id GroupID, index uint64) error {
 	return err
 }
 
-// Close writes everything that is not on disk yet, followed by a mark, and closes the files. The log and its
-// groups must not be used afterwards.
+// Close writes everything that is not on disk yet, followed by a sync mark, and closes the files. The log and
+// its groups must not be used afterwards.
 func (l *Log) Close() error {
 	err := l.err()
 	if err == nil {
@@ -182,7 +182,7 @@ func (l *Log) err() error {
 	return l.failure
 }
 
-// fail poisons the log, and returns its first failure.
+// fail makes the log reject all further writes, and returns its first failure.
 func (l *Log) fail(err error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

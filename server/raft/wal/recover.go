@@ -137,7 +137,7 @@ func (l *Log) recover(seqs []uint64) error {
 }
 
 // openSegment verifies a segment's header, and that its appends continue those of the previous segment. prev
-// is the replayer of the previous segment, or nil.
+// is the segmentReplayer of the previous segment, or nil.
 func (l *Log) openSegment(seq uint64, first bool, prev *replayer) (*replayer, error) {
 	s := &segment{seq: seq, path: l.path(segmentName(seq)), end: segmentHeaderBytes}
 	var err error
@@ -162,7 +162,7 @@ func (l *Log) openSegment(seq uint64, first bool, prev *replayer) (*replayer, er
 		l.salt, l.nextAppend = uint32(h.epoch>>32), h.firstAppend
 	}
 	if prev != nil && prev.endsWithMark && h.firstAppend == l.nextAppend-1 {
-		l.nextAppend-- // the append after a mark reuses its number
+		l.nextAppend-- // the append after a sync mark reuses the mark's number
 	}
 	if h.seq != seq || h.epoch != segmentEpoch(l.salt, seq) {
 		return nil, corruptionError(s.path, 0, "the segment belongs to another log or has a different sequence number (%d)", h.seq)

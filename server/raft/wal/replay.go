@@ -14,17 +14,17 @@ type replayer struct {
 	log    *Log
 	seg    *segment
 	reader readAheadBuffer
-	// invalidOffset is the offset of the first missing or invalid record after the complete appends. It is at
-	// least seg.end, where the incomplete append starts.
+	// firstInvalidOffset is the offset of the first missing or invalid record after the complete appends. It
+	// is at least seg.endOffset, where the incomplete append starts.
 	invalidOffset int64
-	// lastAppendOffset is the offset of the last complete append, or seg.end if there is none.
+	// lastAppendOffset is the offset of the last complete append, or seg.endOffset if there is none.
 	lastAppendOffset int64
-	// endsWithMark is set if the last complete append is a mark.
+	// endsWithMark is set if the last complete append is a sync mark.
 	endsWithMark bool
 	pending      []record // the records of the append that is being read
 }
 
-// replay applies all complete appends, and sets seg.end to the end of the last one.
+// replay applies all complete appends, and sets seg.endOffset to the end of the last one.
 func (r *replayer) replay() error {
 	r.lastAppendOffset = r.seg.end
 	for {
@@ -54,8 +54,8 @@ func (r *replayer) apply(c *record) error {
 	return g.publish(c, r.seg, r.log.opts.CacheBytes)
 }
 
-// readAppend reads the records of the next append into pending. complete is false if one of them is missing
-// or corrupt, and invalidOffset is then set to its offset.
+// readAppend reads the records of the next append into pendingRecords. complete is false if one of them is
+// missing or corrupt, and firstInvalidOffset is then set to its offset.
 func (r *replayer) readAppend() (end int64, complete bool, err error) {
 	r.pending = r.pending[:0]
 	for at := r.seg.end; ; {

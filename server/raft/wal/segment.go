@@ -19,7 +19,7 @@ const (
 	// maxSpares is the number of reclaimed files that are kept for reuse.
 	maxSpares = 2
 	// PinsSegments is true for a group that needs at least minPinnedSegments old segments, although its
-	// entries fill less than 1/pinnedFillDivisor of its fair share of them.
+	// entries fill less than 1/sparseGroupFillDivisor of its fair share of the space in them.
 	minPinnedSegments, pinnedFillDivisor = 2, 4
 	// growStepBytes is how far ahead of the records a new file is zero-filled. With larger steps, fewer syncs
 	// have to allocate blocks. With smaller steps, those syncs and the first startup write less.
@@ -35,8 +35,8 @@ type segment struct {
 	path         string // the file's path
 	file         disk.File
 	checksumSeed uint32 // epochCRC of the segment's epoch
-	// end is the offset of the next record; the bytes from there to sizeBytes are meaningless. Both fields
-	// are owned by the goroutine that runs Append.
+	// endOffset is the offset of the next record; the bytes from there to sizeBytes are meaningless. Both
+	// fields are owned by the goroutine that runs Append.
 	end, sizeBytes int64
 	// pins counts the active readers. The file is not recycled while there are any.
 	pins atomic.Int64

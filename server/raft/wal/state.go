@@ -6,7 +6,7 @@ import "fmt"
 type groupState struct {
 	hard      hardState
 	compacted Position // the position before the first entry
-	lastIndex uint64   // Invariant: last >= compacted.Index
+	lastIndex uint64   // Invariant: lastIndex >= lastCompacted.Index
 }
 
 // apply applies a record to the state. If the record contradicts the state, it returns an error and changes

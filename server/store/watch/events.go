@@ -38,10 +38,10 @@ func (e *Events) Encoded(encode func([]*mvccpb.Event) []byte) []byte {
 // contiguous.
 type positions struct {
 	first, n int
-	list     []int // all positions, or nil if they are the n consecutive ones starting at first
+	list     []int // all indexes, or nil if they are the count consecutive ones starting at firstIndex
 }
 
-// add appends a position and reports whether it is the first one.
+// add appends an index and reports whether it is the first one.
 func (p *positions) add(i int) bool {
 	switch {
 	case p.n == 0:
@@ -58,7 +58,7 @@ func (p *positions) add(i int) bool {
 	return p.n == 1
 }
 
-// selectFrom returns the events of list at these positions.
+// selectFrom returns the events of list at these indexes.
 func (p *positions) selectFrom(list []*mvccpb.Event) []*mvccpb.Event {
 	if p.list == nil {
 		return list[p.first : p.first+p.n : p.first+p.n]
@@ -76,7 +76,7 @@ type eventBatch struct {
 	withPrevKV    []*mvccpb.Event
 	withoutPrevKV []*mvccpb.Event // built on first use
 	memory        *batchMemory    // nil for a replay
-	// missingPrevKVs is true if some events in withPrevKV lack their previous value.
+	// missingPrevKVs is true if some events in eventsWithPrevKV lack their previous value.
 	missingPrevKVs bool
 }
 
@@ -97,8 +97,8 @@ func newEventBatch(revs []state.RevisionEvents) *eventBatch {
 	return r
 }
 
-// offer adds the events for one watcher of the group to its stream's outbox, or to its tail. It returns false
-// if that buffer is full.
+// offer adds the events for one watcher of the group to its stream's outbox, or to its liveEventBuffer. It
+// returns false if that buffer is full.
 func (r *eventBatch) offer(g *watcherGroup, w *watcher) bool {
 	evs := g.shared[w.variant()]
 	if evs == nil {
@@ -152,7 +152,7 @@ func dropPrev(ev *mvccpb.Event) *mvccpb.Event {
 }
 
 // batchMemory reference-counts the events of a published batch, which Publish and the outboxes use. Their
-// size counts toward Hub.unsent and Hub.ownUnsent until the last reference is released.
+// size counts toward Hub.totalUnsentBytes and Hub.hubUnsentBytes until the last reference is released.
 type batchMemory struct {
 	hub   *Hub
 	bytes atomic.Int64

@@ -32,8 +32,8 @@ type Source interface {
 
 // Options holds a hub's limits. A zero field selects the default.
 type Options struct {
-	// OutboxBytes and OutboxEvents limit the events queued in one stream. Beyond these limits, its watchers
-	// become unsynced. Defaults: 2 MiB and 4096.
+	// MaxOutboxBytes and MaxOutboxEvents limit the events queued in one stream. Beyond these limits, its
+	// watchers become unsynced. Defaults: 2 MiB and 4096.
 	OutboxBytes, OutboxEvents int
 	// TotalOutboxBytes limits the events queued in all streams together; shared events count once. Beyond
 	// this limit, the watchers of streams with unsent events become unsynced; see Hub.isFull. Default: 256
@@ -98,7 +98,8 @@ func (o Options) progressInterval() time.Duration {
 // Stats holds a hub's counters for metrics.
 type Stats struct {
 	Streams, Watchers, Unsynced int
-	// Puts and Deletes count the events published since startup. Sent counts the events sent to watchers.
+	// PutEventCount and DeleteEventCount count the events published since startup. SentEventCount counts the
+	// events sent to watchers.
 	Puts, Deletes, Sent uint64
 	// PutBytes is the total size of the keys and values of all puts.
 	PutBytes uint64
@@ -115,12 +116,12 @@ type Hub struct {
 	// while history is read or a response is sent. Lock order: Hub.mu before Stream.mu.
 	mu  sync.Mutex
 	src Source
-	// rev is the latest published revision. Invariant: for each synced watcher, all events up to rev have
-	// been sent or are in its stream's outbox.
+	// publishedRev is the latest published revision. Invariant: for each synced watcher, all events up to
+	// publishedRev have been sent or are in its stream's outbox.
 	rev int64
 	// replaySuspended is true between SuspendReplay and the next Reset.
 	replaySuspended bool
-	// index holds exactly the synced watchers and the unsynced watchers that have a tail.
+	// index holds exactly the synced watchers and the unsynced watchers that have a liveEventBuffer.
 	index   *watcherIndex
 	streams map[*Stream]struct{}
 	// progressRequests maps each stream with a pending progress request to the revision that it must reach.
@@ -131,18 +132,19 @@ type Hub struct {
 	closed bool
 	stats  Stats
 	*sharedLimits
-	// ownUnsent is this hub's share of sharedLimits.unsent.
+	// ownUnsent is this hub's share of sharedHubResources.totalUnsentBytes.
 	ownUnsent atomic.Int64
-	// largeSlot and readers are the per-hub counterparts of the semaphores in sharedLimits.
+	// hubLargeRevisionSem and hubHistoryReaderSem are the per-hub counterparts of the semaphores in
+	// sharedLimits.
 	largeSlot, readers semaphore
 	// matched holds the groups that match events of the current batch. Publish reuses the slice.
 	matched []*watcherGroup
 }
 
-// sharedLimits tracks the resources used by the streams of several hubs. unsent is the size of the batches
-// with unsent events in any stream. replaying is the number of streams that hold replayed events in memory.
-// largeSlot admits one replay of a large revision at a time; see Stream.queueForLargeSlot. readers admits the
-// other replay steps; see Options.Readers.
+// sharedLimits tracks the resources used by the streams of several hubs. totalUnsentBytes is the size of the
+// batches with unsent events in any stream. replayingStreamCount is the number of streams that hold replayed
+// events in memory. largeRevisionSem admits one replay of a large revision at a time; see
+// Stream.queueForLargeSlot. historyReaderSem admits the other replay steps; see Options.MaxHistoryReaders.
 type sharedLimits struct {
 	unsent, replaying  atomic.Int64
 	largeSlot, readers semaphore

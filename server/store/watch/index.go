@@ -9,8 +9,9 @@ type watcherGroup struct {
 	watchers map[*watcher]struct{}
 	// prevKVWatchers is the number of watchers that requested previous values.
 	prevKVWatchers int
-	// matches and shared are scratch state of Publish, guarded by Hub.mu. matches holds the events of the
-	// current batch that match the group. shared holds the events that the watchers of each variant share.
+	// These fields are scratch state of Publish, guarded by Hub.mu. matchedEventIndexes locates the events of
+	// the current batch that match the group. sharedEventsByVariant holds the events that watchers with the
+	// same options share.
 	matches positions
 	shared  [numVariants]*Events
 }
@@ -19,8 +20,8 @@ type watcherGroup struct {
 type watcherIndex struct {
 	keys   map[string]*watcherGroup // groups that watch a single key
 	ranges adt.IntervalTree         // groups that watch a range
-	// rangeCount is the number of ranges in the tree. prevKVWatchers is the number of watchers that requested
-	// previous values.
+	// rangeCount is the number of ranges in the tree. prevKVWatcherCount is the number of watchers that
+	// requested previous values.
 	rangeCount, prevKVWatchers int
 }
 

@@ -13,7 +13,7 @@ import (
 const largeSlotTimeout = 10 * time.Second
 
 const (
-	// minLargeBytes is larger than ordinary transactions.
+	// minLargeRevisionBytes is chosen so that the revision of an ordinary transaction never counts as large.
 	minLargeBytes = 256 << 10
 	maxLargeBytes = 4 << 20
 )

@@ -29,7 +29,7 @@ const (
 
 // replayStep is one read of history for a group of unsynced watchers. It runs on its own goroutine, so that
 // the stream keeps serving its synced watchers while the step waits for a reader slot or for the disk. That
-// goroutine owns the step until it closes done.
+// goroutine owns the step until it closes doneCh.
 type replayStep struct {
 	group    []*watcher
 	src      Source
@@ -40,7 +40,7 @@ type replayStep struct {
 	releaseSlot func()
 	done        chan struct{}
 
-	// next and err are the results of Source.History. The events are in watcher.replayed.
+	// nextRev and err are the results of HistorySource.History. The events are in watcher.replayedEvents.
 	next     int64
 	err      error
 	duration time.Duration
@@ -135,8 +135,8 @@ func (s *Stream) runStep(ctx context.Context, st *replayStep) {
 	}
 }
 
-// read collects up to about maxBytes of the group's events and, like Source.History, returns the next
-// revision to read. It does not advance watcher.next.
+// read collects up to about maxBytes of the watchers' events and, like HistorySource.History, returns the
+// next revision to read. It does not advance watcher.nextRev.
 func (st *replayStep) read(maxBytes, largeBytes int) (int64, error) {
 	x := newWatcherIndex()
 	ranges := make([]mvcc.KeyRange, len(st.group))

@@ -93,7 +93,7 @@ func (s *Stream) wait(ctx context.Context, c *streamTimers, idle bool, send func
 	return nil
 }
 
-// alwaysReady is a closed channel. A stream that has pending work selects on it instead of wake.
+// alwaysReady is a closed channel. A stream that has pending work selects on it instead of wakeCh.
 var alwaysReady = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
 // drainOutbox removes and returns the responses in the outbox, and takes over the newly unsynced watchers.
@@ -132,8 +132,8 @@ func (s *Stream) deliverAll(items []outboxItem, send func(Response) error) error
 }
 
 // coalesce merges the event items of each watcher into its first item, so that a slow client gets fewer and
-// larger responses. It never moves events past a reply or a progress notification, because those make
-// guarantees about the events sent before them.
+// larger responses. It never moves events past a create or cancel response or a progress notification,
+// because those make guarantees about the events sent before them.
 func (s *Stream) coalesce(items []outboxItem) {
 	s.coalesceRound++
 	for i := range items {

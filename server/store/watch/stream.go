@@ -28,7 +28,7 @@ type Response struct {
 	// Watcher is set if the response creates a watcher or has events for it.
 	Watcher *watcher
 	// Revision is the revision up to which the watcher has received all events, including this response. With
-	// InvalidID, it applies to all watchers of the stream.
+	// InvalidWatchID, it applies to all watchers of the stream.
 	Revision int64
 	// Parts holds the events in order. No revision is split across parts.
 	Parts             []*Events
@@ -64,8 +64,8 @@ func (r Response) Count() int {
 
 // Request describes a watcher, like etcd's WatchCreateRequest.
 type Request struct {
-	ID int64 // AutoID, or chosen by the client
-	// An empty Key means the smallest key. An empty End watches only Key, and {0} means no upper bound.
+	ID int64 // AutoWatchID, or chosen by the client
+	// An empty Key means the smallest key. An empty RangeEnd watches only Key, and {0} means no upper bound.
 	Key, End []byte
 	// StartRevision is the first revision to send, or 0 for the next revision.
 	StartRevision              int64
@@ -73,7 +73,8 @@ type Request struct {
 	PrevKV, Progress, Fragment bool
 }
 
-// maxReplies is the maximum number of replies queued in a stream. Further requests block.
+// maxQueuedControlResponses limits the responses without events, such as create and cancel responses, that
+// are queued in a stream. Further requests block.
 const maxReplies = 128
 
 type itemKind uint8
@@ -94,22 +95,24 @@ type outboxItem struct {
 	w    *watcher // the watcher that gets the events, or that was created or canceled
 	evs  *Events  // for an eventsItem; released after sending
 	err  error    // for a createdItem: why the watcher was not created
-	// coalesced is the number of later items whose events are sent with this one. next and last are the
-	// indexes of the next and the last item in that chain, and bytes is the chain's total size.
+	// coalescedItemCount is the number of later items whose events are sent with this one. nextCoalescedIndex
+	// and lastCoalescedIndex are the indexes of the next and the last item in that chain, and coalescedBytes
+	// is the chain's total size.
 	coalesced, last, next int
 	bytes                 int
 }
 
 // Stream holds one client's watchers and queued responses. The goroutine that reads the client's requests
-// calls Create, Cancel and RequestProgress; the goroutine that writes responses calls Run.
+// calls CreateWatcher, CancelWatcher and RequestProgress; the goroutine that writes responses calls Run.
 type Stream struct {
 	hub *Hub
-	// watchers and nextID are guarded by Hub.mu. Compacted watchers stay in the map until the client cancels
-	// them.
+	// watchersByID and nextWatchID are guarded by Hub.mu. Compacted watchers stay in the map until the client
+	// cancels them.
 	watchers map[int64]*watcher
 	nextID   int64
 	sent     atomic.Uint64
-	// tailEvents and tailBytes are the combined size of the watchers' tails. They are guarded by Hub.mu.
+	// tailEvents and tailBytes are the combined size of the watchers' live event buffers. They are guarded by
+	// Hub.mu.
 	tailEvents, tailBytes int
 
 	// mu guards the fields down to newlyUnsynced. It is held only briefly.
@@ -120,8 +123,8 @@ type Stream struct {
 	outboxBytes, outboxEvents int
 	// sending is true while Run is sending the items that it took from the outbox.
 	sending bool
-	// replies is the number of responses without events in the outbox. drained is closed when the outbox is
-	// emptied; it is nil if nobody is waiting.
+	// controlResponseCount is the number of responses without events in the outbox. outboxDrainedCh is closed
+	// when the outbox is emptied; it is nil if nobody is waiting.
 	replies int
 	drained chan struct{}
 	// newlyUnsynced holds the watchers that became unsynced since Run last drained the outbox. All their
@@ -135,11 +138,11 @@ type Stream struct {
 	// Run owns the fields below.
 	spare         []outboxItem // the previous outbox, kept for reuse
 	unsynced      []*watcher   // the watchers that replay, in round-robin order
-	step          *replayStep  // the running step; its watchers are not in unsynced
-	coalesceRound uint64       // see coalesce
-	// parked holds the unsynced watchers that wait for the large-revision slot; see queueForLargeSlot. The
-	// slot is delivered on slotGranted, which is nil if no watcher is parked. slotWaiter tracks the goroutine
-	// that acquires it.
+	step          *replayStep  // its watchers are not in unsyncedWatchers
+	coalesceRound uint64       // see coalesceEventItems
+	// largeRevisionWaiters holds the unsynced watchers that wait for the large-revision slot; see
+	// queueForLargeSlot. The slot is delivered on slotGranted, which is nil if no watcher is waiting.
+	// slotWaiter tracks the goroutine that acquires it.
 	parked      []*watcher
 	slotGranted <-chan func()
 	slotWaiter  sync.WaitGroup
@@ -159,9 +162,9 @@ func (h *Hub) NewStream() *Stream {
 	return s
 }
 
-// Create adds a watcher. The create response, which carries the reason if the watcher is rejected, is sent
-// before any of its events. Create blocks while the client is not reading its responses. It returns an error
-// only if ctx is canceled or the stream is closed.
+// CreateWatcher adds a watcher. The create response, which carries the reason if the watcher is rejected, is
+// sent before any of its events. CreateWatcher blocks while the client is not reading its responses. It
+// returns an error only if ctx is canceled or the stream is closed.
 func (s *Stream) Create(ctx context.Context, r Request) error {
 	if err := s.waitForReplyCapacity(ctx); err != nil {
 		return err
@@ -292,9 +295,9 @@ func (h *Hub) removeWatcher(w *watcher) {
 	w.state = stateCanceled
 }
 
-// RequestProgress requests a response with InvalidID and a revision up to which all watchers of the stream
-// have received their events. The response is sent once all watchers are synced. As in etcd, there is no
-// response if the stream has no watchers, or has one that starts at a future revision.
+// RequestProgress requests a response with InvalidWatchID and a revision up to which all watchers of the
+// stream have received their events. The response is sent once all watchers are synced. As in etcd, there is
+// no response if the stream has no watchers, or has one that starts at a future revision.
 func (s *Stream) RequestProgress(ctx context.Context) error {
 	if err := s.waitForReplyCapacity(ctx); err != nil {
 		return err
@@ -361,7 +364,7 @@ func (s *Stream) isOpen() bool {
 	return ok && !s.hub.closed
 }
 
-// waitForReplyCapacity blocks while maxReplies replies are queued.
+// waitForReplyCapacity blocks while maxQueuedControlResponses responses without events are queued.
 func (s *Stream) waitForReplyCapacity(ctx context.Context) error {
 	for {
 		s.mu.Lock()

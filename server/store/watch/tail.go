@@ -1,15 +1,14 @@
 package watch
 
-// tail buffers the events published for an unsynced watcher while it replays the earlier revisions. Without a
-// tail, a watcher could become synced only if nothing was published between two replay steps, which never
-// happens on a busy member with many replays.
-//
-// A watcher with a tail is in the hub's index. All tails of a stream together have the same limits as an
-// outbox. A tail that exceeds them is dropped, and the next step starts a new one. Hub.mu guards tails, and
-// callers of all functions in this file must hold it.
+// liveEventBuffer holds the events published for an unsynced watcher while it replays the earlier revisions.
+// Without this buffer, a watcher could become synced only if nothing was published between two replay steps,
+// which never happens on a busy member with many replays. A watcher with a buffer is in the hub's index. All
+// buffers of a stream together have the same limits as an outbox. A buffer that exceeds them is dropped, and
+// the next replay step starts a new one. Hub.mu guards the buffers, and callers of all functions in this file
+// must hold it.
 type tail struct {
-	// from is the first revision that the tail covers. The tail has all of the watcher's events from there to
-	// Hub.rev.
+	// firstRev is the first revision that the buffer covers. The buffer has all of the watcher's events from
+	// there to Hub.publishedRev.
 	from    int64
 	batches []*Events
 }
@@ -36,7 +35,7 @@ func (h *Hub) appendTail(w *watcher, evs *Events) bool {
 	return true
 }
 
-// dropTail discards the tail of a watcher, if it has one.
+// dropTail discards the live event buffer of a watcher, if it has one.
 func (h *Hub) dropTail(w *watcher) {
 	if w.tail != nil {
 		h.index.remove(w)
@@ -49,8 +48,8 @@ func (h *Hub) hasCaughtUp(w *watcher) bool {
 	return w.next > h.rev || w.tail != nil && w.next >= w.tail.from
 }
 
-// markSynced finishes the replay of a watcher that has caught up, and moves its tail to the outbox. If the
-// outbox is full, the watcher becomes unsynced again.
+// markSynced finishes the replay of a watcher that has caught up, and moves its buffered live events to the
+// outbox. If the outbox is full, the watcher becomes unsynced again.
 func (h *Hub) markSynced(w *watcher) {
 	w.state = stateSynced
 	h.stats.Unsynced--

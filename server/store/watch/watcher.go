@@ -23,7 +23,7 @@ type watcher struct {
 	stream    *Stream
 	id        int64
 	key       []byte
-	end       []byte // nil means unbounded, unless singleKey is set
+	end       []byte // nil means unbounded, unless isSingleKey is set
 	singleKey bool   // watches only key, not a range
 	start     int64  // the start revision that the client requested
 
@@ -32,12 +32,12 @@ type watcher struct {
 
 	// state is guarded by Hub.mu.
 	state watcherState
-	// next is the first revision that the watcher still needs. While the watcher is unsynced, the stream's
-	// goroutine owns next. While it is synced, next is guarded by Hub.mu and may be stale, because the
-	// watcher has all events up to Hub.rev.
+	// nextRev is the first revision that the watcher still needs. While the watcher is unsynced, the stream's
+	// goroutine owns nextRev. While it is synced, nextRev is guarded by Hub.mu and may be stale, because the
+	// watcher has all events up to Hub.publishedRev.
 	next int64
-	// unsyncedFromRev and unsyncedAtHubRev are the values of next and Hub.rev when the watcher last became
-	// unsynced. They are guarded like next.
+	// unsyncedFromRev and unsyncedAtHubRev are the values of nextRev and Hub.publishedRev when the watcher
+	// last became unsynced. They are guarded like nextRev.
 	unsyncedFromRev, unsyncedAtHubRev int64
 	// tail is guarded by Hub.mu. Only an unsynced watcher may have one.
 	tail *tail
@@ -46,14 +46,14 @@ type watcher struct {
 
 	// UserData is reserved for the send function passed to Run.
 	UserData any
-	// dropped is true once Drop has been called or the cancel response has been sent.
+	// dropped is true once DropWatcher has been called or the cancel response has been sent.
 	dropped bool
 	// sentSinceTick is true if events were sent since the last progress tick.
 	sentSinceTick bool
-	// replayed holds the events of the current replay step, which owns it until the step is done.
+	// replayedEvents holds the events of the current replay step, which owns it until the step is done.
 	replayed []*mvccpb.Event
-	// coalesceInto is the index of the item into which Stream.coalesce merges the watcher's later events. It
-	// is valid only during round coalesceRound.
+	// coalesceInto is the index of the item into which Stream.coalesceEventItems merges the watcher's later
+	// events. It is valid only during round coalesceRound.
 	coalesceRound uint64
 	coalesceInto  int
 }

@@ -21,7 +21,7 @@ type Response struct {
 	// IsLeader is set if the responder is the leader, and has confirmed it with a ReadIndex round that
 	// started after the request.
 	IsLeader bool
-	// Legacy is set if the responder runs an older version that reports neither Empty nor IsLeader.
+	// Legacy is set if the responder runs an older version that reports neither HasEmptyLog nor IsLeader.
 	Legacy bool
 	// Voters is the number of voters in the group, or 0 if the responder did not report it.
 	Voters int
@@ -80,7 +80,8 @@ func (d *Decider) Decide() Decision {
 	case started:
 		return DataLost
 	case legacy:
-		// Older versions report nothing else, so apply their rule.
+		// Older versions report neither an empty log nor leadership, so apply the admission rule of those
+		// versions.
 		return Admitted
 	case empty == len(d.responses) && empty+1 > d.voters/2:
 		// A new cluster is bootstrapping. This is indistinguishable from a cluster whose only other member

@@ -14,8 +14,8 @@ const minLearnerProgressPercent = 90
 // Voter is the leader's view of a voting member before a membership change.
 type Voter struct {
 	ID uint64
-	// Started is set if the member has run at least once, Connected if it is connected now, and Healthy if it
-	// has been connected for several seconds.
+	// HasStarted is set if the member has run at least once, IsConnected if it is connected now, and
+	// IsHealthy if it has been connected for several seconds.
 	Started, Connected, Healthy bool
 }
 

@@ -9,7 +9,8 @@ import (
 
 // Syncer computes the membership changes that give a group the same members as the first group.
 type Syncer struct {
-	// Desired lists the members of the first group, and Current is this group's Raft configuration.
+	// DesiredMembers lists the members of the first group, and CurrentConfState is this group's Raft
+	// configuration.
 	Desired []state.Member
 	Current state.ConfState
 	// IsLeaving reports whether a member is leaving or has been removed, IsCaughtUp whether a learner can be

@@ -4,8 +4,8 @@ import "time"
 
 const (
 	// A member is idle if it applies less than IdleBytes in IdleInterval. An idle member flushes after
-	// 1/IdleFlushDivisor of the usual amount, but at least IdleBytes, so that a restart after a crash has
-	// little to replay. Flushing that often would cost a busy member too much I/O.
+	// 1/IdleFlushDivisor of the bytes that trigger a regular flush, but at least IdleBytes, so that a restart
+	// after a crash has little to replay. Flushing that often would cost a busy member too much I/O.
 	IdleInterval     = time.Second
 	IdleBytes        = 1 << 20
 	IdleFlushDivisor = 8
@@ -14,7 +14,7 @@ const (
 // idleDetector detects that a member has applied little recently.
 type idleDetector struct {
 	isIdle bool
-	// bytes is the size of the entries that were applied after since.
+	// appliedBytesInInterval is the size of the entries that were applied since intervalStartedAt.
 	since time.Time
 	bytes int64
 }

@@ -59,8 +59,8 @@ func (tr *Tracker) Init(applied uint64, limits Limits) {
 	tr.flushedIndex = tr.appliedIndex
 }
 
-// RecordApplied records that the entries up to index were applied, and signals Wake if a flush may be due. It
-// returns the size of the entries.
+// RecordApplied records that the entries up to index were applied, and signals FlushWakeCh if a flush may be
+// due. It returns the size of the entries.
 func (tr *Tracker) RecordApplied(index uint64, entries []*raftpb.Entry, flushEntries uint64) (bytes int64) {
 	for _, e := range entries {
 		bytes += int64(len(e.GetData()))
@@ -84,8 +84,9 @@ type FlushState struct {
 	// UnflushedBytes is the approximate size of the applied entries after FlushedIndex, and
 	// MaxUnflushedBytes is the current limit for it (0 means no limit).
 	UnflushedBytes, MaxUnflushedBytes int64
-	// Due is set if enough was applied for a regular flush, and DueWhenIdle if the member is idle and
-	// enough was applied for an early one. HasWaiter is set if the apply goroutine waits for a flush.
+	// IsFlushDue is set if enough was applied for a regular flush, and IsIdleFlushDue if the member is idle
+	// and enough was applied for an early one. HasFlushWaiter is set if the apply goroutine waits for a
+	// flush.
 	Due, DueWhenIdle, HasWaiter bool
 }
 
@@ -182,7 +183,7 @@ func (tr *Tracker) BacklogLimit() (applied uint64, maxBytes int64, isLimited boo
 	return tr.appliedIndex, max(limit-tr.unflushedBytes, 0) + limit/backlogDivisor, limit > 0
 }
 
-// wakeFlusher signals Wake without blocking.
+// wakeFlusher signals FlushWakeCh without blocking.
 func (tr *Tracker) wakeFlusher() {
 	select {
 	case tr.Wake <- struct{}{}:
