@@ -5,4 +5,4 @@ package bench
 import "time"
 
 // selfCPUTime returns 0, because the CPU time is unavailable on this platform.
-func ownCPU() time.Duration { return 0 }
+func selfCPUTime() time.Duration { return 0 }
