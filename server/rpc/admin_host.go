@@ -19,7 +19,7 @@ func (s *Server) adminOptions() admin.Options {
 	}
 }
 
-// adminHost adapts the Server of the default keyspace to admin.Host.
+// adminHost adapts the Server of the default keyspace to admin.DefaultKeyspaceServer.
 type adminHost struct{ s *Server }
 
 func (h adminHost) Identify(ctx context.Context) (auth.Identity, error) { return h.s.identify(ctx) }
@@ -60,7 +60,7 @@ func (h adminHost) AwaitTenant(ctx context.Context, name string) (admin.Tenant, 
 	return adminTenant{api}, nil
 }
 
-// adminTenant adapts a tenantAPI to admin.Tenant.
+// adminTenant adapts a tenantAPI to admin.TenantServer.
 type adminTenant struct{ api *tenantAPI }
 
 func (t adminTenant) Backend() admin.Backend { return t.api.server.backend }

@@ -25,10 +25,10 @@ type AuthOptions struct {
 	ClientCertAuth bool
 }
 
-// identify returns the caller's identity. The identity is empty if authentication is disabled, or if the
-// caller has neither a token nor a certificate. A long-running RPC keeps its identity after the token expires
-// (see withCallerCache). For an RPC that requires the admin CA, identify fails unless the caller is a cluster
-// administrator.
+// identifyCaller returns the caller's identity. The identity is empty if authentication is disabled, or if
+// the caller has neither a token nor a certificate. A long-running RPC keeps its identity after the token
+// expires (see withCallerCache). For an RPC that requires the admin CA, identifyCaller fails unless the
+// caller is a cluster administrator.
 func (s *Server) identify(ctx context.Context) (auth.Identity, error) {
 	users := s.backend.Keyspace().Auth()
 	if s.requiresAdminCA(ctx) {
@@ -144,7 +144,8 @@ func identifyByCertificate(ctx context.Context, rev uint64) auth.Identity {
 type permissionCheck func(users *auth.State, identity auth.Identity) error
 
 // authorize identifies the caller and checks its permission. Permissions can change while data is being read,
-// so the caller must call recheck on the result before sending the data. All errors are gRPC status errors.
+// so the caller must call recheckAuthRevision on the result before sending the data. All errors are gRPC
+// status errors.
 func (s *Server) authorize(ctx context.Context, check permissionCheck) (authorization, error) {
 	identity, err := s.identify(ctx)
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 // connection share a callHeader.
 type callHeader struct {
 	method *callmetrics.Method
-	// keyspace is the requested keyspace, and is valid only if isTenant is set. A non-nil routeErr rejects
-	// the RPC.
+	// keyspaceName is the requested keyspace, and is valid only if isTenantKeyspace is set. A non-nil
+	// routeErr rejects the RPC.
 	keyspace string
 	isTenant bool
 	routeErr error

@@ -13,20 +13,21 @@ import (
 // callerCache is safe for concurrent use.
 type callerCache struct {
 	mu sync.Mutex
-	// user and account describe the most recently identified user.
+	// userName and userAccount describe the most recently identified user.
 	user    string
 	account auth.Account
 }
 
 type callerCacheKey struct{}
 
-// withCallerCache returns a context in which identify remembers the user.
+// withCallerCache returns a context in which identifyCaller remembers the user.
 func withCallerCache(ctx context.Context) context.Context {
 	return context.WithValue(ctx, callerCacheKey{}, &callerCache{})
 }
 
-// resolve returns the identity from the token. If the token has expired, or was signed before an auth change,
-// resolve falls back to the cached user, unless that user has since been deleted or changed passwords.
+// resolveIdentity returns the identity from the token. If the token has expired, or was signed before an auth
+// change, resolveIdentity falls back to the cached user, unless that user has since been deleted or changed
+// passwords.
 func (c *callerCache) resolve(identity auth.Identity, err error, users *auth.State) (auth.Identity, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

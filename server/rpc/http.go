@@ -28,7 +28,7 @@ type probedMember struct {
 	s *Server
 }
 
-// Probe implements httpapi.Member.
+// ProbeRead implements httpapi.Member.
 func (m probedMember) Probe(ctx context.Context, serializable bool) error {
 	k, err := m.s.readState(ctx, serializable)
 	if err != nil {

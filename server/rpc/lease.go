@@ -123,8 +123,8 @@ func (s *leaseServer) renewInline(ctx context.Context) {
 	})
 }
 
-// renew renews a lease and fills in resp. If mayBlock is false and the renewal would block, renew returns
-// errSuspended.
+// renewLease renews a lease and fills in resp. If mayBlock is false and the renewal would block, renewLease
+// returns errSuspended.
 func (s *leaseServer) renew(ctx context.Context, id int64, resp *pb.LeaseKeepAliveResponse, mayBlock bool) (err error) {
 	if s.backend.Keyspace().Auth().Enabled() {
 		if !mayBlock { // the permission check visits every key of the lease

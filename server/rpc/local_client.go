@@ -15,9 +15,10 @@ import (
 	"google.golang.org/grpc"
 )
 
-// localClient returns an in-process client for the recipes in clientv3/concurrency. Its requests carry the
-// caller's context and therefore the caller's permissions. The client's own context outlives the RPC so that
-// a recipe can clean up after the caller disconnects. The client does not need to be closed.
+// localClient returns an in-process client for the lock and election recipes in clientv3/concurrency. Its
+// requests carry the caller's context and therefore the caller's permissions. The client's own context
+// outlives the RPC so that a recipe can clean up after the caller disconnects. The client does not need to be
+// closed.
 func (s *Server) localClient(ctx context.Context) *clientv3.Client {
 	c := clientv3.NewCtxClient(context.WithoutCancel(ctx))
 	c.KV = clientv3.NewKVFromKVClient(localKV{kv: &kvServer{Server: s}}, c)
@@ -48,7 +49,8 @@ func (s *Server) revokeSessionLease(ctx context.Context, session *concurrency.Se
 	}
 }
 
-// localKV calls the KV service in process. It implements only the methods that the recipes use.
+// localKV calls the KV service in process. It implements only the methods that the lock and election recipes
+// use.
 type localKV struct {
 	pb.KVClient
 	kv *kvServer
@@ -102,7 +104,7 @@ type localWatcher struct{ s *Server }
 
 // Watch delivers events until ctx is done or the watch fails, and then closes the channel.
 func (l localWatcher) Watch(ctx context.Context, key string, opts ...clientv3.OpOption) clientv3.WatchChan {
-	responseReservation(ctx).Reset() // a recipe can wait for hours and no longer needs its earlier responses
+	responseReservation(ctx).Reset() // a lock or election can wait for hours and no longer needs the responses that it has read
 	c := make(chan clientv3.WatchResponse)
 	op := clientv3.OpGet(key, opts...)
 	go func() {
@@ -137,7 +139,7 @@ func (l localWatcher) run(ctx context.Context, r watch.Request, c chan<- clientv
 	})
 }
 
-// RequestProgress is a no-op because no recipe uses it.
+// RequestProgress is a no-op because locks and elections do not use it.
 func (l localWatcher) RequestProgress(context.Context) error { return nil }
 
 // Close is a no-op because each watch stops when its context is canceled.

@@ -37,9 +37,9 @@ const (
 	// quorum loss.
 	headerLogIndex = "metastore-log-index"
 	headerLogTerm  = "metastore-log-term"
-	// The same for all other groups, in the format of Server.formatGroupLogEnds.
+	// The last log index and term of all other groups, in the format of Server.formatGroupLogEnds.
 	headerOtherLogs = "metastore-other-logs"
-	headerSettings  = "metastore-settings" // Options.Settings
+	headerSettings  = "metastore-settings" // Options.MemberSettingsSummary
 	headerLevel     = "metastore-level"    // the cluster's feature level
 	headerWritten   = "metastore-written"  // see Server.writeFingerprint
 )

@@ -52,9 +52,11 @@ type Options struct {
 	// SnapshotDir holds uploaded snapshots during their import. The default is the system's temporary
 	// directory.
 	SnapshotDir string
-	// DataSinceMillis is reported as metastorepb.ChangesResponse.DataSince.
+	// DataSinceUnixMillis is when the cluster first started after it was created, restored or forced into a
+	// new cluster, or 0 if unknown. The change feed reports it as ChangesResponse.DataSince.
 	DataSinceMillis int64
-	// Settings describes this member's configuration, and is sent in a header of Status responses.
+	// MemberSettingsSummary describes this member's configuration, and is sent in a header of Status
+	// responses.
 	Settings string
 	// Auth configures client authentication.
 	Auth AuthOptions

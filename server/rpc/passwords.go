@@ -16,9 +16,9 @@ import (
 // about 50 ms, and after a restart all clients authenticate at once. Without a limit, they would starve Raft
 // of CPU.
 type passwordLimiter struct {
-	// memberSlots is a semaphore for the hashes that run on this member. keyspaceSlots is a semaphore for
-	// this keyspace's hashes that run or wait for memberSlots. Together they ensure that other keyspaces
-	// queue behind only a few hashes of this one.
+	// memberSemaphore limits the hashes that run on this member. keyspaceSemaphore limits this keyspace's
+	// hashes that run or wait for memberSemaphore. Together they ensure that other keyspaces queue behind
+	// only a few hashes of this one.
 	memberSlots, keyspaceSlots chan struct{}
 }
 

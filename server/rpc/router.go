@@ -31,7 +31,8 @@ type router struct {
 	// domains are the keyspace domains, each with a leading dot. They are sorted longest first, because one
 	// domain may be nested in another. Without domains, no name routes to a keyspace.
 	domains []string
-	// keyspacesService also serves the restores that tenants send to their own endpoints.
+	// keyspacesService implements the Keyspaces service. It also serves the restores that tenants send to
+	// their own endpoints.
 	keyspacesService *admin.KeyspacesServer
 
 	mu sync.RWMutex

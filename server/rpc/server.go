@@ -49,8 +49,8 @@ type Server struct {
 	healthCheckMetrics httpapi.CheckMetrics
 	// snapshotSlots limits the concurrent Snapshot RPCs.
 	snapshotSlots chan struct{}
-	// hashLock is held while this keyspace is being hashed. hashSlots is shared by all keyspaces and limits
-	// the concurrent hashes on the member.
+	// hashLock is held while this keyspace is being hashed. hashSemaphore is shared by all keyspaces and
+	// limits the concurrent hashes on the member.
 	hashLock, hashSlots chan struct{}
 	// changesReadSlots limits the concurrent change feed reads.
 	changesReadSlots chan struct{}
@@ -58,8 +58,8 @@ type Server struct {
 	requestBudget, responseBudget *budget.Budget
 	passwordLimiter               passwordLimiter
 
-	// router is set only on the default keyspace's Server, and only if tenant keyspaces are enabled. tenant
-	// is set only on a tenant's Server.
+	// keyspaceRouter is set only on the default keyspace's Server, and only if tenant keyspaces are enabled.
+	// tenantAPI is set only on a tenant's Server.
 	router *router
 	tenant *tenantAPI
 }

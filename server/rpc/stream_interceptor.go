@@ -33,8 +33,9 @@ func (s *Server) waitUntilCaughtUp(ctx context.Context) error {
 	}
 }
 
-// streamInterceptor routes a streaming RPC and applies the checks that unaryCall.admit applies to unary RPCs.
-// A stream that requires a leader is canceled once the leader has been lost for Options.LeaderLossTimeout.
+// streamInterceptor routes a streaming RPC and applies the checks that unaryCall.checkAdmission applies to
+// unary RPCs. A stream that requires a leader is canceled once the leader has been lost for
+// Options.LeaderLossTimeout.
 func (s *Server) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 	h := s.parseHeader(ss.Context(), info.FullMethod, "stream")
 	if h.routeErr != nil {
@@ -81,8 +82,8 @@ type streamWithContext struct {
 
 func (s streamWithContext) Context() context.Context { return s.ctx }
 
-// leaderMonitor cancels the streams that require a leader once there has been no leader for timeout. Its
-// goroutine runs only while such streams exist.
+// leaderMonitor cancels the streams that require a leader once there has been no leader for
+// leaderLossTimeout. Its goroutine runs only while such streams exist.
 type leaderMonitor struct {
 	backend Backend
 	timeout time.Duration
@@ -93,7 +94,7 @@ type leaderMonitor struct {
 	stop    context.CancelFunc // stops the goroutine; nil if it is not running
 }
 
-// register adds a stream's cancel function, and release removes it.
+// registerStream adds a stream's cancel function, and the returned function removes it.
 func (l *leaderMonitor) register(cancel context.CancelCauseFunc) (release func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

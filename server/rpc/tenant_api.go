@@ -37,8 +37,8 @@ type tenantAPI struct {
 	// rejected counts the requests and watchers that were rejected by the keyspace's limits.
 	rejected atomic.Uint64
 
-	cachedPolicy atomic.Pointer[access.Policy] // cache for policy
-	// http is created on the first HTTP request.
+	cachedPolicy atomic.Pointer[access.Policy] // cache for accessPolicy
+	// cachedHTTPHandler is created on the first HTTP request.
 	httpOnce sync.Once
 	http     http.Handler
 }
@@ -71,8 +71,9 @@ func (a *tenantAPI) policy() *access.Policy {
 	return r
 }
 
-// throttleStream delays the next chunk of a streamed response until earlier large responses are paid off, as
-// for a range request. a is nil for the default keyspace, which is never throttled.
+// throttleStream delays the next chunk of a streamed response while the keyspace's large responses have
+// exceeded its rate limit, as for a range request. a is nil for the default keyspace, which is never
+// throttled.
 func (a *tenantAPI) throttleStream(ctx context.Context) error {
 	if a == nil {
 		return nil

@@ -19,8 +19,8 @@ import (
 )
 
 // unaryCall holds the state of a unary RPC and is also the context passed to its handler. The handler
-// reserves memory for the response as it reads, and end adjusts the reservation to the response's actual
-// size.
+// reserves memory for the response as it reads, and finishCall adjusts the reservation to the response's
+// actual size.
 type unaryCall struct {
 	callInfo
 	reservation budget.Reservation
@@ -28,8 +28,8 @@ type unaryCall struct {
 	extraKVs codec.EncodedKVs
 
 	handler grpc.UnaryHandler
-	// rateTokens is the number of tokens taken from the keyspace's rate limiter. The RPC may not run before
-	// notBefore, which is zero if the RPC is not throttled.
+	// rateLimitTokens is the number of tokens taken from the keyspace's rate limiter. The RPC may not run
+	// before throttledUntil, which is zero if the RPC is not throttled.
 	rateTokens int
 	notBefore  time.Time
 	// admitted is set once routing and admission have passed, so that a resumed call only reruns the handler.
@@ -41,7 +41,7 @@ type unaryCall struct {
 // callInfo is the part of a unaryCall that is needed to complete the RPC.
 type callInfo struct {
 	context.Context
-	// s is the Server of the RPC's keyspace, or of the default keyspace until the RPC is routed.
+	// server is the Server of the RPC's keyspace, or of the default keyspace until the RPC is routed.
 	s         *Server
 	header    *callHeader
 	request   any
@@ -50,7 +50,7 @@ type callInfo struct {
 	policy *access.Policy
 }
 
-// start initializes c for an RPC that s has received, and counts the RPC.
+// initAndCount initializes c for an RPC that s has received, and counts the RPC.
 func (c *unaryCall) start(ctx context.Context, s *Server, h *callHeader, request any, handler grpc.UnaryHandler) {
 	h.method.Started.Inc()
 	h.method.Received.Inc()
@@ -82,8 +82,8 @@ func (c *unaryCall) serve() (any, error) {
 	return c.handler(c, c.request)
 }
 
-// admit waits until a restarted member has caught up. It then rejects RPCs that a learner does not serve,
-// RPCs that require a leader while there is none, and RPCs for which the caller lacks permission.
+// checkAdmission waits until a restarted member has caught up. It then rejects RPCs that a learner does not
+// serve, RPCs that require a leader while there is none, and RPCs for which the caller lacks permission.
 func (c *unaryCall) admit() error {
 	s := c.s
 	if !s.backend.IsCaughtUp() {

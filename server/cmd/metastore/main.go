@@ -36,7 +36,7 @@ import (
 func main() { os.Exit(run(os.Args[1:])) }
 
 func run(args []string) int {
-	crash.Handle()
+	crash.ConfigureCrashHandling()
 	defer logging.Sync()
 	err := execute(args)
 	if err == nil {

@@ -43,8 +43,9 @@ type Policy struct {
 	// Info is the catalog entry from which the Policy was created.
 	Info *state.KeyspaceInfo
 
-	// requests rate-limits unary RPCs, and messages rate-limits stream messages. responses tracks the debt
-	// from large responses, which delays later range requests. All three are nil if there is no rate limit.
+	// requestLimiter rate-limits unary RPCs, and streamMessageLimiter rate-limits stream messages.
+	// responseSizeLimiter is charged for large responses after they are built, and delays later range
+	// requests until its tokens have refilled. All three are nil if there is no rate limit.
 	requests, messages, responses *rate.Limiter
 
 	caTracker *CATracker

@@ -15,7 +15,8 @@ const (
 	// responseBurstSeconds is the burst for large responses, in seconds' worth of the request rate. It covers
 	// the initial lists of a starting Kubernetes control plane, and is 234 MiB at the default rate.
 	responseBurstSeconds = 30
-	// maxResponseDelay is the longest that a range request is delayed because of earlier large responses.
+	// maxRangeThrottleDelay is the longest that a range request is delayed because the keyspace's large
+	// responses have exceeded its rate limit.
 	maxResponseDelay = 30 * time.Second
 )
 
@@ -68,7 +69,8 @@ func (r *Policy) Refund(tokens int) {
 	}
 }
 
-// ChargeResponse records a large response, which delays later range requests (see ResponseDelay).
+// ChargeResponseBytes takes rate limit tokens for a large response, which can delay later range requests (see
+// RangeThrottleDelay).
 func (r *Policy) ChargeResponse(responseBytes int64) {
 	if r.responses == nil || responseBytes < RequestUnitBytes {
 		return
@@ -80,8 +82,8 @@ func (r *Policy) ChargeResponse(responseBytes int64) {
 	}
 }
 
-// ResponseDelay returns how long the next range request must wait because of earlier large responses. It is
-// at most maxResponseDelay.
+// RangeThrottleDelay returns how long the next range request must wait because the keyspace's large responses
+// have exceeded its rate limit. It is at most maxRangeThrottleDelay.
 func (r *Policy) ResponseDelay() time.Duration {
 	if r.responses == nil {
 		return 0

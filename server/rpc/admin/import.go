@@ -205,7 +205,7 @@ func (s *KeyspacesServer) spool(stream grpc.ClientStreamingServer[metastorepb.Ke
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	size := int64(0)
-	ownActivity := uint64(0) // the activity that the import itself causes
+	ownActivity := uint64(0) // the part of the activity counter that the import itself causes
 	pacer := pace.New(importCPUShare, func() uint64 { return s.opts.Host.Activity() - ownActivity })
 	for {
 		size += int64(len(r.Blob))
@@ -333,7 +333,7 @@ func (s *KeyspacesServer) proposeImportStep(ctx context.Context, k *state.Keyspa
 }
 
 // abandon deletes the keyspace of a failed import so that the client can retry immediately. If that fails,
-// the cluster deletes the incomplete keyspace later (see Catalog.BeginImport).
+// the cluster deletes the incomplete keyspace later (see KeyspaceCatalog.BeginImport).
 func (s *KeyspacesServer) abandon(ctx context.Context, k *state.Keyspace, restore bool) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()

@@ -51,8 +51,8 @@ func (s *KeyspacesServer) Create(ctx context.Context, r *metastorepb.KeyspaceCre
 	return &metastorepb.KeyspaceCreateResponse{Keyspace: s.describe(k)}, nil
 }
 
-// create creates a keyspace. If the cluster's feature level does not support keyspaces yet, create raises it
-// first.
+// createKeyspace creates a keyspace. If the cluster's feature level does not support keyspaces yet,
+// createKeyspace raises it first.
 func (s *KeyspacesServer) create(ctx context.Context, name string, requested *metastorepb.KeyspaceSettings, importing bool) (*state.Keyspace, error) {
 	if err := state.CheckKeyspaceName(name); err != nil {
 		return nil, rpcerr.ToGRPC(err)

@@ -165,8 +165,8 @@ func isKeyspaceBusy(err error) bool {
 	return err != nil && status.Convert(err).Message() == state.ErrKeyspaceMoving.Error()
 }
 
-// isStagingKeyspace reports whether k will replace the tenant's own keyspace. The name alone is no proof,
-// because it may belong to another keyspace by now.
+// isStagingKeyspace reports whether k will replace the tenant's own keyspace. Comparing names is not enough,
+// because the name may belong to another keyspace by now.
 func (r *tenantRestore) isStagingKeyspace(k *state.Keyspace) bool {
 	catalog := r.opts.Catalog
 	return catalog.Origin(k.Info().Replaces) == catalog.Origin(r.tenant.Backend().Keyspace().ID())
@@ -199,7 +199,8 @@ type timedUpload struct {
 	receivedBytes int
 }
 
-// deadline returns the time by which the bytes received so far were due at the minimum upload rate.
+// minRateDeadline returns the time at which the upload falls below the minimum average rate if no more data
+// arrives.
 func (u *timedUpload) deadline() time.Time {
 	return u.startedAt.Add(uploadGracePeriod + time.Duration(u.receivedBytes/minUploadBytesPerSecond)*time.Second)
 }

@@ -18,7 +18,7 @@ import (
 // never wait behind large ones.
 const ExemptBytes = 16 << 10
 
-// defaultTimeout is the default for Budget.Timeout.
+// defaultTimeout is the default for Budget.WaitTimeout.
 const defaultTimeout = 3 * time.Second
 
 // Budget bounds the in-flight bytes of all clients together. It is safe for concurrent use.
@@ -41,8 +41,8 @@ const defaultTimeout = 3 * time.Second
 // another keyspace may then take the token. Without the delay, many responses would be half built while one
 // is being sent, and none could complete.
 type Budget struct {
-	// Timeout is how long an RPC waits for memory. A large response that is queued for the token waits ten
-	// times as long. Timeout may be changed only before the first reservation.
+	// WaitTimeout is how long an RPC waits for memory. A large response that is queued for the large-read
+	// token waits ten times as long. WaitTimeout may be changed only before the first reservation.
 	Timeout time.Duration
 
 	limitBytes int64
@@ -56,8 +56,8 @@ type Budget struct {
 	usedBytes       int64
 	bytesByClient   map[client]int64
 	bytesByKeyspace map[uint32]int64
-	// token is nil while no RPC is reading a large response. partialBytes is what the other RPCs have
-	// reserved beyond their first chunk, and is the sum of partialByKeyspace.
+	// largeReadToken is nil while no RPC is reading a large response. tokenlessBytes is what the RPCs without
+	// the token have reserved beyond their first chunk, and is the sum of tokenlessBytesByKeyspace.
 	token             *largeReadToken
 	partialBytes      int64
 	partialByKeyspace map[uint32]int64
@@ -109,7 +109,7 @@ func (b *Budget) reserve(d *Reservation, n int64) error {
 	}
 	defer b.endWait(n)
 	wait := b.Timeout
-	if d.heldBytes > 0 && d.heldBytes <= b.limitBytes/64 { // queued for the token behind other RPCs
+	if d.heldBytes > 0 && d.heldBytes <= b.limitBytes/64 { // queued for the large-read token behind other RPCs
 		wait *= 10
 	}
 	timeout := time.NewTimer(wait)
@@ -178,13 +178,15 @@ func (b *Budget) withinLimits(c client, n int64) bool {
 	return c.keyspace == 0 || b.bytesByKeyspace[c.keyspace]+n <= max(b.limitBytes/64, free-b.limitBytes/8)
 }
 
-// canReadWithoutToken reports whether an RPC that lacks the token may read n more bytes. The caller holds mu.
+// canReadWithoutToken reports whether an RPC that lacks the large-read token may read n more bytes. The
+// caller holds mu.
 func (b *Budget) canReadWithoutToken(keyspace uint32, n int64) bool {
 	free := b.limitBytes/8 - b.partialBytes
 	return n <= free && (keyspace == 0 || b.partialByKeyspace[keyspace]+n <= free)
 }
 
-// addPartialBytes accounts for bytes read without the token. A negative n releases them. The caller holds mu.
+// addPartialBytes accounts for bytes read without the large-read token. A negative n releases them. The
+// caller holds mu.
 func (b *Budget) addPartialBytes(d *Reservation, n int64) {
 	d.partialBytes += n
 	b.partialBytes += n
@@ -196,13 +198,14 @@ func (b *Budget) addPartialBytes(d *Reservation, n int64) {
 // holdsToken reports whether the reservation holds the large-read token. The caller holds mu.
 func (b *Budget) holdsToken(d *Reservation) bool { return d.token != nil && d.token == b.token }
 
-// canTakeToken reports whether an RPC of the given keyspace can take the token now. The caller holds mu.
+// canTakeToken reports whether an RPC of the given keyspace can take the large-read token now. The caller
+// holds mu.
 func (b *Budget) canTakeToken(keyspace uint32) bool {
 	return b.token == nil || b.token.preemptible && b.token.keyspace != keyspace
 }
 
-// preemptionTimer returns a channel that fires when a blocked token holder must make its token preemptible.
-// It returns nil if the reservation does not hold the token.
+// preemptionTimer returns a channel that fires when the blocked holder of the large-read token must make its
+// token preemptible. It returns nil if the reservation does not hold the token.
 func (b *Budget) preemptionTimer(d *Reservation) <-chan time.Time {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -212,8 +215,8 @@ func (b *Budget) preemptionTimer(d *Reservation) <-chan time.Time {
 	return time.After(time.Until(d.token.protectedUntil))
 }
 
-// allowPreemption lets other keyspaces take the token from a blocked holder, provided that other RPCs of the
-// holder's keyspace hold memory.
+// allowPreemption lets other keyspaces take the large-read token from a blocked holder, provided that other
+// RPCs of the holder's keyspace hold memory.
 func (b *Budget) allowPreemption(d *Reservation) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -223,7 +226,8 @@ func (b *Budget) allowPreemption(d *Reservation) {
 	}
 }
 
-// finishReading releases the token and the reservation's share of partialBytes. The caller holds mu.
+// finishReading releases the large-read token and the reservation's share of tokenlessBytes. The caller holds
+// mu.
 func (b *Budget) finishReading(d *Reservation) {
 	if b.holdsToken(d) {
 		b.token = nil

@@ -29,10 +29,11 @@ type Reservation struct {
 	size int64
 	// reserved is set once there may be something to release.
 	reserved bool
-	// pacer is nil until size exceeds unpacedBytes.
+	// pacer is nil until requestedBytes exceeds unpacedBytes.
 	pacer *pace.Pacer
-	// b.mu guards heldBytes, partialBytes and token. partialBytes is this RPC's share of b.partialBytes.
-	// token is the last token that this RPC acquired, and is valid only while it equals b.token.
+	// budget.mu guards heldBytes, tokenlessBytes and largeReadToken. tokenlessBytes is this RPC's share of
+	// budget.tokenlessBytes. largeReadToken is the last token that this RPC acquired, and is valid only while
+	// it equals budget.largeReadToken.
 	heldBytes, partialBytes int64
 	token                   *largeReadToken
 }
@@ -59,7 +60,7 @@ func (d *Reservation) SizeBytes() int64 { return d.size }
 func (d *Reservation) Grow(sizeBytes int) error { return d.GrowUpTo(0, sizeBytes) }
 
 // GrowUpTo is like Grow, but allows a total of maxBytes even if that exceeds MaxReservationBytes. The excess
-// is accounted for only by Detach.
+// is accounted for only by DetachWithSize.
 func (d *Reservation) GrowUpTo(maxBytes int64, sizeBytes int) error {
 	if d == nil {
 		return nil

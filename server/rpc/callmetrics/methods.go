@@ -10,13 +10,13 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Methods holds the gRPC server metrics, with the names and labels of go-grpc-middleware, which etcd uses.
-// That library looks up a counter by label for every message, which takes as long as renewing a lease, so
-// Methods resolves each method's counters in advance.
+// GRPCMetrics holds the gRPC server metrics, with the names and labels of go-grpc-middleware, which etcd
+// uses. That library looks up a counter by label for every message, which takes as long as renewing a lease,
+// so GRPCMetrics resolves each method's counters in advance.
 type Methods struct {
 	started, handled, received, sent *prometheus.CounterVec
 	latency                          *prometheus.HistogramVec // nil if histograms are disabled
-	// methods is keyed by full method name. Add fills it before the first RPC, and it is read-only
+	// methods is keyed by full method name. AddServices fills it before the first RPC, and it is read-only
 	// afterwards.
 	methods map[string]*Method
 }
@@ -24,7 +24,7 @@ type Methods struct {
 // Method holds the counters of a single gRPC method.
 type Method struct {
 	Name string // "/package.Service/Method"
-	// Started counts RPCs. Received and Sent count messages.
+	// RPCsStarted counts RPCs. MessagesReceived and MessagesSent count messages.
 	Started, Received, Sent prometheus.Counter
 
 	labels    []string

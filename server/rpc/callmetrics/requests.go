@@ -1,8 +1,8 @@
 // Package callmetrics records the per-RPC metrics.
 //
-// Requests holds etcd's request metrics, and Methods holds the gRPC server metrics. Names, labels and buckets
-// match etcd's. Package rpc registers both and updates them for each request. The store's metrics, which are
-// read at scrape time, are in package rpc.
+// RequestMetrics holds etcd's request metrics, and GRPCMetrics holds the gRPC server metrics. Names, labels
+// and buckets match etcd's. Package rpc registers both and updates them for each request. The store's
+// metrics, which are read at scrape time, are in package rpc.
 package callmetrics
 
 import (
@@ -19,12 +19,13 @@ import (
 
 // Requests holds etcd's request metrics. It is safe for concurrent use.
 type Requests struct {
-	// Hash, HashRev and Snapshot record the duration of Hash, HashKV and Snapshot RPCs in seconds.
+	// HashDuration, HashKVDuration and SnapshotDuration record the duration of Hash, HashKV and Snapshot RPCs
+	// in seconds.
 	Hash, HashRev, Snapshot prometheus.Histogram
 
 	requests *prometheus.CounterVec
 	duration *prometheus.HistogramVec
-	// observersByType caches two observers of duration per request type: [0] for failures and [1] for
+	// observersByType caches two observers of requestDuration per request type: [0] for failures and [1] for
 	// successes. Looking them up by label would cost more than the observation.
 	observersByType sync.Map
 	rangeDuration   *prometheus.HistogramVec

@@ -21,7 +21,7 @@ import (
 // Codec implements encoding.CodecV2 and grpcserver.CopyingCodec. It is safe for concurrent use.
 type Codec struct {
 	encoding.CodecV2
-	// Sent and Received count the uncompressed bytes of all messages.
+	// SentBytes and ReceivedBytes count the uncompressed bytes of all messages.
 	Sent, Received atomic.Uint64
 }
 

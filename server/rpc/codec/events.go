@@ -18,7 +18,7 @@ type Events struct {
 	Header  *pb.ResponseHeader
 	WatchID int64
 	Parts   []*watch.Events
-	// prefix and encoded are buffers that encode reuses.
+	// encodedPrefix and encodedParts are buffers that encodeParts reuses.
 	prefix  []byte
 	encoded [][]byte
 }
@@ -35,7 +35,7 @@ func (e *Events) encode() [][]byte {
 	return e.encoded
 }
 
-// maxReusedParts is the largest capacity at which Events.encoded is reused.
+// maxReusedParts is the largest capacity at which WatchEventsResponse.encodedParts is reused.
 const maxReusedParts = 64
 
 // Release drops the references to the events, so that an idle stream does not retain them.

@@ -52,8 +52,8 @@ type largeResponse struct {
 	m           proto.Message
 	sizeBytes   int
 	reservation *budget.Reservation
-	// preEncoded is set if the buffers hold pairs or rows that were encoded as they were read. extraKVs holds
-	// the pairs that follow the message.
+	// preEncoded is set if the buffers hold pairs or rows that were encoded as they were read. trailingKVs
+	// holds the pairs that follow the message.
 	preEncoded bool
 	extraKVs   EncodedKVs
 	// unsentBuffers counts the buffers that gRPC has not freed yet.
@@ -73,7 +73,7 @@ func (r *largeResponse) Put(b *[]byte) {
 	}
 	if r.preEncoded {
 		mvcc.ReleaseResponseBuffer(*b)
-		*b = nil // otherwise r.extraKVs would retain the buffer
+		*b = nil // otherwise r.trailingKVs would retain the buffer
 	}
 }
 

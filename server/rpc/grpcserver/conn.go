@@ -49,20 +49,21 @@ const (
 // after all streams that it opened before it saw the GOAWAY.
 var drainPing = [8]byte{'d', 'r', 'a', 'i', 'n'}
 
-// conn is one HTTP/2 connection. State that is private to its reading goroutine is in reader.
+// conn is one HTTP/2 connection. State that is private to its reading goroutine is in connReader.
 type conn struct {
 	s   *Server
 	nc  net.Conn
 	ctx context.Context // carries the peer, and is the parent of all RPC contexts
-	// createdAt is when the connection was accepted. lastRead is when data last arrived, in nanoseconds since
-	// createdAt.
+	// createdAt is when the connection was accepted. lastReadElapsedNanos is when data last arrived, in
+	// nanoseconds since createdAt.
 	createdAt time.Time
 	lastRead  atomic.Int64
 	secure    bool // the connection uses TLS
 
-	// Only the reader uses the next three fields. socket is nil with TLS, or if nc does not expose its file
-	// descriptor. useSocket is set once nc has no buffered data left, so that the reader can use the socket
-	// directly. mustFlush is set if the reader must flush writeBuf before it blocks.
+	// Only the reader uses the next three fields. rawSocket is nil with TLS, or if netConn does not expose
+	// its file descriptor. canUseRawSocket is set once netConn has no buffered data left, so that the reader
+	// can use the socket directly. mustFlushBeforeRead is set if the reader must flush writeBuf before it
+	// blocks.
 	socket               *socket
 	useSocket, mustFlush bool
 
@@ -86,9 +87,9 @@ type conn struct {
 	headerEncoder headerEncoder
 	// prefaceDone is set once the client's preface has arrived and the server's first frames are queued.
 	prefaceDone bool
-	// draining is set after the first GOAWAY of a graceful shutdown. closing is set after the final GOAWAY:
-	// new streams are ignored, and the connection closes after the last RPC. reconnectForced is set by
-	// forceReconnect.
+	// sentFirstGoAway is set after the first GOAWAY of a graceful shutdown. sentFinalGoAway is set after the
+	// final GOAWAY: new streams are ignored, and the connection closes after the last RPC. reconnectForced is
+	// set by forceReconnect.
 	draining, closing, reconnectForced bool
 	keepalive                          keepaliveState
 	usage
@@ -182,7 +183,7 @@ func appendFrameHeader(b []byte, length int, kind http2.FrameType, flags http2.F
 }
 
 // tryBecomeWriter reports whether the caller has become responsible for writing writeBuf. If so, the caller
-// must release mu and then call write.
+// must release mu and then call writeBufferedFrames.
 func (c *conn) tryBecomeWriter() bool {
 	if c.writing || c.writeBuf == nil {
 		return false
@@ -252,8 +253,8 @@ func (c *conn) afterWrite() {
 	}
 }
 
-// flush writes writeBuf on the reader's goroutine. It does not close the connection on error, because Close
-// would wait for the very read that called flush.
+// flushFromReader writes writeBuf on the reader's goroutine. It does not close the connection on error,
+// because Close would wait for the very read that called flushFromReader.
 func (c *conn) flush() error {
 	if !c.mustFlush {
 		return nil
@@ -308,8 +309,8 @@ func (c *conn) flushBeforeRead() {
 	}
 }
 
-// sendParked sends the data of parked streams, as far as flow control and maxWriteBufferBytes allow. It then
-// starts queued RPCs, because unread responses may have drained.
+// sendParked sends the data of send-blocked streams, as far as flow control and maxWriteBufferBytes allow. It
+// then starts queued RPCs, because unread responses may have drained.
 func (c *conn) sendParked() {
 	for n := len(c.parked); n > 0 && c.sendWindow > 0 && c.bufferedBytes() < maxWriteBufferBytes; n-- {
 		x := c.parked[0]

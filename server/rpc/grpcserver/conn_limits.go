@@ -41,8 +41,8 @@ type usage struct {
 	sendTimer *time.Timer
 	// largeWindows counts the requests whose receive window exceeds streamWindow.
 	largeWindows int
-	// waiting queues the RPCs that may not start yet. stalled queues the requests whose window update is
-	// being withheld. Both are ordered oldest first.
+	// streamsAwaitingAdmission queues the RPCs that may not start yet. streamsAwaitingWindow queues the
+	// requests whose window update is being withheld. Both are ordered oldest first.
 	waiting, stalled []*stream
 }
 

@@ -26,8 +26,8 @@ type headerEncoder struct {
 	// okHeaders and okTrailers are the cached blocks of a successful response. They are nil until the dynamic
 	// table holds their fields.
 	okHeaders, okTrailers []byte
-	// limit is the largest header list that the client accepts, or 0 for no limit. size is the size of the
-	// block in buffer. Both are uncompressed sizes.
+	// maxHeaderListBytes is the largest header list that the client accepts, or 0 for no limit.
+	// headerListBytes is the size of the block in buffer. Both are uncompressed sizes.
 	limit, size int
 }
 

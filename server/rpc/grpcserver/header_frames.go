@@ -96,8 +96,8 @@ func (r *reader) acceptStream(id uint32, h *requestHeader) error {
 	return r.openStream(id, h)
 }
 
-// lookupHeader returns the requestHeader for r.fields. If the previous RPC to the same path had the same
-// fields, its header is reused without parsing.
+// lookupHeader returns the requestHeader for r.headerFields. If the previous RPC to the same path had the
+// same fields, its header is reused without parsing.
 func (r *reader) lookupHeader() *requestHeader {
 	path := ""
 	if i := slices.IndexFunc(r.fields, func(f hpack.HeaderField) bool { return f.Name == ":path" }); i >= 0 {

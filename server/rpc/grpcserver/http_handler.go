@@ -192,7 +192,7 @@ func (w *httpResponseWriter) send(b []byte) error {
 	if w.isHead {
 		return nil
 	}
-	for chunk := range slices.Chunk(b, maxUnsentBytes) { // send applies backpressure after each chunk
+	for chunk := range slices.Chunk(b, maxUnsentBytes) { // sendEncodedMessage applies backpressure after each chunk
 		if err := w.x.send(mem.BufferSlice{mem.SliceBuffer(slices.Clone(chunk))}); err != nil {
 			return err
 		}

@@ -17,7 +17,7 @@ type InlineHandlerFactory func(ctx context.Context) InlineHandler
 
 // InlineHandler serves a unary RPC on the goroutine that reads the connection, so it must never block. It
 // appends the encoded response to dst, and must retain neither dst nor request. A connection never calls its
-// InlineHandlers concurrently.
+// inline handlers concurrently.
 type InlineHandler func(d *DeferredCall, request, dst []byte) (response []byte, o InlineResult)
 
 // InlineResult says what an InlineHandler did with an RPC.
@@ -49,13 +49,13 @@ func (d *DeferredCall) Respond(response any, err error) { (*stream)(d).respond(r
 // CancelListener is notified when the client no longer waits for a response. OnCancel is called at most once.
 type CancelListener interface{ OnCancel() }
 
-// NotifyOnCancel arranges for f.OnCancel to be called if the client resets the stream before Continue takes
-// over. If the RPC has already ended, OnCancel is called immediately. Call NotifyOnCancel at most once, and
-// afterwards use d only to end the RPC.
+// NotifyOnCancel arranges for f.OnCancel to be called if the client resets the stream before ContinueOnWorker
+// takes over. If the RPC has already ended, OnCancel is called immediately. Call NotifyOnCancel at most once,
+// and afterwards use d only to end the RPC.
 func (d *DeferredCall) NotifyOnCancel(f CancelListener) {
 	d.c.mu.Lock()
 	ended := d.closed && !d.continued
-	if !d.closed && !d.continued { // for a closed stream, f is called below, so abort must not call it too
+	if !d.closed && !d.continued { // for a closed stream, f is called below, so cancelHandler must not call it too
 		d.cancelListener = f
 	}
 	d.c.mu.Unlock()

@@ -15,13 +15,13 @@ const (
 
 // keepaliveState tracks the client's pings and the server's own keepalive pings. conn.mu guards it.
 type keepaliveState struct {
-	// strikes counts the client's pings that came too early, and lastPing is the time of its last ping.
-	// sentSincePing is set if the server has sent data since then, which permits the next ping.
+	// pingStrikeCount counts the client's pings that came too early, and lastPing is the time of its last
+	// ping. sentSincePing is set if the server has sent data since then, which permits the next ping.
 	strikes       int
 	lastPing      time.Time
 	sentSincePing bool
 	// probedAt is when the server last pinged an idle client, relative to conn.createdAt. It is 0 if the
-	// client has sent data since. timer calls checkKeepalive.
+	// client has sent data since. checkTimer calls checkKeepalive.
 	probedAt time.Duration
 	timer    *time.Timer
 }

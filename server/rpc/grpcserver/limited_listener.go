@@ -21,7 +21,7 @@ type LimitedListener struct {
 	slots chan struct{} // semaphore with one slot per open connection
 
 	mu sync.Mutex
-	// conns holds the open connections. Once closed is set, new connections are closed immediately.
+	// openConns holds the open connections. Once closed is set, new connections are closed immediately.
 	conns  map[*limitedConn]struct{}
 	closed bool
 }

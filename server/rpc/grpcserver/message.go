@@ -35,8 +35,8 @@ type recvBuffer struct {
 	// still to come.
 	partial      message
 	missingBytes int
-	// window is the remaining receive window. unreadBytes is the memory of the messages that the handler has
-	// not received yet. A unary request counts until its handler returns.
+	// recvWindowBytes is the remaining receive window. unreadBytes is the memory of the messages that the
+	// handler has not received yet. A unary request counts until its handler returns.
 	window, unreadBytes int
 }
 
@@ -51,8 +51,8 @@ func (in *recvBuffer) clear() {
 	in.messages, in.partial, in.unreadBytes, in.window = nil, message{}, 0, 0
 }
 
-// add splits received data into messages. If the data is invalid, add returns the status to send to the
-// client.
+// appendData splits received data into messages. If the data is invalid, appendData returns the status to
+// send to the client.
 func (in *recvBuffer) add(b []byte, limit int) *status.Status {
 	if in.isHTTPBody && len(b) > 0 {
 		in.addMessage(message{data: bytes.Clone(b)})

@@ -26,7 +26,7 @@ const (
 	// limits their total size.
 	maxCachedHeaders     = 64
 	maxCachedHeaderBytes = 16 << 10
-	// maxReusedFields is the largest capacity at which reader.fields is reused.
+	// maxReusedFields is the largest capacity at which connReader.headerFields is reused.
 	maxReusedFields = 64
 )
 
@@ -37,9 +37,9 @@ type reader struct {
 	framer   *http2.Framer
 	decoder  *hpack.Decoder
 
-	// fields, fieldBytes and timeout describe the decoded header of the current request. timeout is separate
-	// because it differs between RPCs. block collects a header block that spans several frames, and
-	// blockBytes is its size including frame headers.
+	// headerFields, headerFieldBytes and grpcTimeoutValue describe the decoded header of the current request.
+	// grpcTimeoutValue is separate because it differs between RPCs. partialHeaderBlock collects a header
+	// block that spans several frames, and headerBlockBytes is its size including frame headers.
 	fields     []hpack.HeaderField
 	timeout    string
 	fieldBytes int
@@ -59,9 +59,9 @@ type reader struct {
 	// processes them.
 	withDeadline []*stream
 
-	// handleFrame records work in these fields, which process does after releasing conn.mu: start an RPC,
-	// abort an RPC that was reset, or serve inlineMessage on this goroutine. inlineMessage is valid until the
-	// next frame is read.
+	// handleFrame records work in these fields, which processFrame does after releasing conn.mu: start an
+	// RPC, abort an RPC that was reset, or serve inlineMessage on this goroutine. inlineMessage is valid
+	// until the next frame is read.
 	toStart, toAbort, toServeInline *stream
 	inlineMessage                   []byte
 	// response is the reusable buffer for inline responses.

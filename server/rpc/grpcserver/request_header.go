@@ -23,15 +23,15 @@ import (
 type requestHeader struct {
 	fields []hpack.HeaderField // excluding grpc-timeout
 	method *method
-	// inlineMessageHandler is what the method's InlineHandlerFactory returned for these fields.
+	// inlineHandler is what the method's InlineHandlerFactory returned for these fields.
 	inlineHandler InlineHandler
 	ctx           context.Context // carries the peer and metadata, and is the parent of these RPCs' contexts
 	// contentType is the content type of the response. compressor is the client's compressor, which is used
 	// for both request and response, or nil.
 	contentType string
 	compressor  encoding.Compressor
-	// rejection is the status with which the request is rejected, or nil if it is served. httpStatus is the
-	// corresponding HTTP status.
+	// rejectionStatus is the status with which the request is rejected, or nil if it is served.
+	// rejectionHTTPStatus is the corresponding HTTP status.
 	rejection  *status.Status
 	httpStatus int
 	// malformed is set if the fields violate HTTP/2.

@@ -34,8 +34,8 @@ type Options struct {
 	// MaxConcurrentStreams limits the open streams per connection. The other per-connection limits are
 	// constants in conn_limits.go.
 	MaxConcurrentStreams uint32
-	// Enforcement and Keepalive work as in grpc.Server, with two exceptions: only Time and
-	// Timeout of Keepalive are used, and over TLS clients may ping as often as they like.
+	// KeepaliveEnforcement and Keepalive work as in grpc.Server, with two exceptions: only Time and Timeout
+	// of Keepalive are used, and over TLS clients may ping as often as they like.
 	Enforcement keepalive.EnforcementPolicy
 	Keepalive   keepalive.ServerParameters
 	// InlineHandlers maps the full names of unary methods to the factories of their inline handlers. Only
@@ -56,8 +56,8 @@ type Options struct {
 
 // CopyingCodec is implemented by codecs that can encode some messages with fewer copies.
 type CopyingCodec interface {
-	// Parts returns a stream message as a list of encoded parts, or nil if the message has no such form. The
-	// first part must not be modified until SendMsg returns, and the others never.
+	// EncodeParts returns a stream message as a list of encoded parts, or nil if the message has no such
+	// form. The first part must not be modified until SendMsg returns, and the others never.
 	Parts(m any) [][]byte
 	// AppendSmall appends the encoded response of a unary RPC to dst. It returns false if the response is not
 	// small.
@@ -85,7 +85,7 @@ type Server struct {
 	httpLog      *log.Logger
 	workers      workerPool
 	running      sync.WaitGroup // counts the connection goroutines
-	// unreservedBytes is the sum of usage.unreservedBytes over all connections.
+	// unreservedBytes is the sum of connResourceUsage.unreservedResponseBytes over all connections.
 	unreservedBytes atomic.Int64
 
 	mu        sync.Mutex

@@ -93,7 +93,7 @@ func (x *stream) closedError() error {
 	if err := x.ctx.Err(); err != nil {
 		return status.FromContextError(err).Err()
 	}
-	return status.Error(codes.Canceled, context.Canceled.Error()) // abort is about to cancel the context
+	return status.Error(codes.Canceled, context.Canceled.Error()) // cancelHandler is about to cancel the context
 }
 
 // RecvMsg implements grpc.ServerStream.

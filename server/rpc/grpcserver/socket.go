@@ -24,8 +24,8 @@ type socket struct {
 	// reads counts the reads since the last flush.
 	reads int
 
-	// receive and send are the method values tryReceive and trySend, stored to avoid an allocation per call.
-	// The fields after them hold their arguments and results.
+	// tryReceiveFunc and trySendFunc are the method values tryReceive and trySend, stored to avoid an
+	// allocation per call. The fields after them hold their arguments and results.
 	receive, send      func(fd uintptr) bool
 	in, out            []byte
 	received, sent     int

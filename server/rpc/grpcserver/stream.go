@@ -35,13 +35,13 @@ type stream struct {
 	// request holds the single message of a unary RPC. It is empty if the client sent none.
 	request []message
 
-	// c.mu guards the fields below.
+	// conn.mu guards the fields below.
 
 	recvBuf recvBuffer
 	// replyPending is set if the handler has received a message and has not sent one since.
 	replyPending bool
 	// inlineMessageHandler responds to messages on the reader's goroutine while the handler is blocked in
-	// RecvMsg, which sets receiving (see SetInlineMessageHandler).
+	// RecvMsg, which sets isBlockedInRecvMsg (see SetInlineMessageHandler).
 	inlineMessageHandler func(message, dst []byte) (response []byte, ok bool)
 	receiving            bool
 	arrived, sent        chan struct{} // wake the handler when a message arrives or all data has been sent
@@ -52,15 +52,16 @@ type stream struct {
 	finalStatus *status.Status
 	// closed is set once the RPC has finished or was reset. Nothing more is sent.
 	closed bool
-	// cancelListener, if not nil, is notified when the client resets the stream. continued is set once
-	// DeferredCall.Continue has passed the RPC to a worker; only that worker may then end it.
+	// cancelListener, if not nil, is notified when the client resets the stream. continuedOnWorker is set
+	// once DeferredCall.ContinueOnWorker has passed the RPC to a worker; only that worker may then end it.
 	cancelListener CancelListener
 	continued      bool
-	parked         bool  // listed in c.parked
+	parked         bool  // listed in conn.sendBlockedStreams
 	sendWindow     int64 // the stream's remaining send window
 
-	// awaitingRequest is set while the RPC cannot start because its request is incomplete. running is set
-	// while the handler runs. abandoned is set if the client reset the stream while the handler was running.
+	// awaitingRequest is set while the RPC cannot start because its request is incomplete. handlerRunning is
+	// set while the handler runs. handlerAbandoned is set if the client reset the stream while the handler
+	// was running.
 	awaitingRequest, running, abandoned bool
 	// stopDeadlineWatch undoes watchDeadline. It is nil if the deadline is not being watched.
 	stopDeadlineWatch func() bool
@@ -68,9 +69,9 @@ type stream struct {
 	// header fields.
 	receivedBytes int64
 	fieldBytes    int
-	// countedBytes is this RPC's share of c.requestBytes and, if the request is complete, of
-	// c.completeRequestBytes. largeWindow is set if c.largeWindows counts this RPC, and stalled if it is in
-	// c.stalled.
+	// accountedRequestBytes is this RPC's share of conn.requestBytes and, if the request is complete, of
+	// conn.completeRequestBytes. hasLargeRecvWindow is set if conn.largeWindowStreamCount counts this RPC,
+	// and awaitingWindowUpdate if the RPC is in conn.streamsAwaitingWindow.
 	countedBytes                   int
 	largeWindow, complete, stalled bool
 
@@ -80,7 +81,7 @@ type stream struct {
 	unsentBytes  int // the number of bytes left to send
 	// lastProgress is when unsent data was last sent, or first queued, relative to conn.createdAt.
 	lastProgress time.Duration
-	// unreserved is set if the response is counted in usage.unreservedBytes.
+	// unreserved is set if the response is counted in connResourceUsage.unreservedResponseBytes.
 	unreserved bool
 }
 
@@ -110,7 +111,7 @@ func (x *stream) needsCompleteRequest() bool {
 	return x.isUnary() || x.reqHeader.contentLength >= 0 && x.reqHeader.contentLength <= streamWindow
 }
 
-// run implements task.
+// run implements workerTask.
 func (x *stream) run() {
 	if x.reqHeader.isHTTP {
 		defer x.cancel()
@@ -128,8 +129,8 @@ func (x *stream) run() {
 	x.respond(response, err, true)
 }
 
-// finalMessage is the last message of an RPC, in one of two forms. borrowed still belongs to the caller and
-// must be copied. Ownership of data passes to the stream.
+// finalMessage is the last message of an RPC, in one of two forms. borrowedBytes still belongs to the caller
+// and must be copied. Ownership of ownedBuffers passes to the stream.
 type finalMessage struct {
 	borrowed []byte
 	data     mem.BufferSlice
@@ -207,7 +208,7 @@ func (x *stream) end(m finalMessage, err error, mayBlock bool) {
 	}
 }
 
-// endLocked is like end, but the caller holds conn.mu and is responsible for the write.
+// endLocked is like endRPC, but the caller holds conn.mu and is responsible for the write.
 func (x *stream) endLocked(m finalMessage, st *status.Status) {
 	if x.handlerReturned(); x.closed {
 		m.data.Free()
@@ -324,8 +325,8 @@ func (x *stream) consumeWindow(n int) {
 	x.c.keepalive.sentSincePing = true
 }
 
-// transmit sends as much data as flow control and maxWriteBufferBytes allow, and parks the stream if data
-// remains. If the RPC has ended, the status follows the last byte.
+// transmit sends as much data as flow control and maxWriteBufferBytes allow, and adds the stream to
+// conn.sendBlockedStreams if data remains. If the RPC has ended, the status follows the last byte.
 func (x *stream) transmit() {
 	c := x.c
 	for x.unsentBytes > 0 {
@@ -402,7 +403,8 @@ func (x *stream) stopAwaitingRequest() {
 	}
 }
 
-// drop closes the stream without sending anything. It does not notify the handler; abort does that.
+// closeWithoutSending closes the stream without sending anything. It does not notify the handler;
+// cancelHandler does that.
 func (x *stream) drop() {
 	c := x.c
 	x.closed = true
@@ -431,8 +433,8 @@ func (x *stream) drop() {
 	x.updateUsage()
 }
 
-// abort cancels the context of a dropped RPC and notifies its CancelListener. The caller must not hold
-// conn.mu.
+// abort cancels the context of an RPC that closeWithoutSending has closed, and notifies its CancelListener.
+// The caller must not hold conn.mu.
 func (x *stream) abort() {
 	x.c.mu.Lock()
 	listener, unwatch, cancel := x.cancelListener, x.stopDeadlineWatch, x.cancel

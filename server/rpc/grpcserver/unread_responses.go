@@ -10,7 +10,8 @@ import (
 const (
 	// maxSmallResponseBytes is the size of the largest response for which handlers reserve no memory.
 	maxSmallResponseBytes = 16<<10 + messagePrefixBytes
-	// unreservedAllowanceBytes is how much of such responses a connection may always leave unread.
+	// unreservedBytesPerConn is how many bytes of responses without a memory reservation a connection may
+	// always leave unread.
 	unreservedAllowanceBytes = 64 << 10
 )
 

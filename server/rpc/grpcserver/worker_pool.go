@@ -17,7 +17,7 @@ type workerPool struct {
 
 type task interface{ run() }
 
-// taskFunc adapts a function to the task interface.
+// taskFunc adapts a function to the workerTask interface.
 type taskFunc func()
 
 func (f taskFunc) run() { f() }

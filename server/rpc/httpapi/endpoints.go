@@ -1,9 +1,9 @@
 // Package httpapi serves the HTTP API: health checks, version, metrics, expvar variables, and the JSON
 // gateway to the gRPC services.
 //
-// Paths, response texts and status codes match etcd's, because tools parse them. Guard enforces CORS and the
-// host whitelist. Gateway translates JSON requests into gRPC calls, so that they pass the same checks as any
-// other RPC.
+// Paths, response texts and status codes match etcd's, because tools parse them.
+// Endpoints.WithHostAndCORSChecks enforces CORS and the host whitelist. Gateway translates JSON requests into
+// gRPC calls, so that they pass the same checks as any other RPC.
 //
 // Package rpc creates the Endpoints of each keyspace and routes requests to them. Package listen attaches
 // them to the listeners.
@@ -43,9 +43,10 @@ type Options struct {
 	Registry *prometheus.Registry
 	// Checks counts the health checks of all keyspaces.
 	Checks CheckMetrics
-	// EtcdVersion and Version are reported at /version.
+	// EtcdVersion and MetaStoreVersion are reported at /version.
 	EtcdVersion, Version string
-	// IsKeyspaceHost reports whether a host name routes to a keyspace. Guard accepts such names.
+	// IsKeyspaceHost reports whether a host name routes to a keyspace. WithHostAndCORSChecks accepts such
+	// names.
 	IsKeyspaceHost func(host string) bool
 	Logger         *slog.Logger
 }
@@ -53,7 +54,7 @@ type Options struct {
 // Endpoints serves the HTTP requests of one keyspace.
 type Endpoints struct {
 	opts Options
-	// healthy and unhealthy count the results of /health.
+	// healthyCount and unhealthyCount count the results of /health.
 	healthy, unhealthy atomic.Uint64
 }
 

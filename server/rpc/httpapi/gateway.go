@@ -40,7 +40,7 @@ type Gateway struct {
 	http          http.Handler
 	lis           *bufconn.Listener
 	conn          *grpc.ClientConn
-	done          chan struct{} // closed when Serve has returned for lis
+	done          chan struct{} // closed when Serve has returned for inProcessListener
 }
 
 // Target describes the keyspace that a request addresses.
@@ -139,14 +139,14 @@ func (w websocketLog) Debugln(...any) {}
 
 // requestInfo holds the properties of an HTTP request that its gRPC call would otherwise lose.
 type requestInfo struct {
-	host   string // see Target
+	host   string // see GatewayTarget
 	secure bool   // the request arrived over TLS
 	// checkClient returns an error once the keyspace no longer trusts the client. If it is nil, all clients
 	// are accepted.
 	checkClient func() error
 	// reservation holds the memory for the JSON response.
 	reservation *budget.Reservation
-	// maxReservationBytes is the most that reservation can hold.
+	// maxReservationBytes is the most that responseReservation can hold.
 	maxReservationBytes int64
 }
 

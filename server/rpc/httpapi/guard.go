@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/etcd/pkg/v3/httputil"
 )
 
-// GuardOptions configures which HTTP requests Guard accepts.
+// GuardOptions configures which HTTP requests WithHostAndCORSChecks accepts.
 type GuardOptions struct {
 	// CORS lists the allowed browser origins. An empty list or "*" allows all.
 	CORS []string

@@ -19,9 +19,9 @@ import (
 	"sync"
 )
 
-// Handle configures how the process handles crashes. If GOTRACEBACK is set, the traceback is not truncated,
-// and GOTRACEBACK=crash allows core dumps.
-var Handle = sync.OnceFunc(func() {
+// ConfigureCrashHandling configures how the process handles crashes. If GOTRACEBACK is set, the traceback is
+// not truncated, and GOTRACEBACK=crash allows core dumps.
+var ConfigureCrashHandling = sync.OnceFunc(func() {
 	debug.SetTraceback("crash")
 	if os.Getenv("GOTRACEBACK") == "" {
 		limitTraceback()

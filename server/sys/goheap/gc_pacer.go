@@ -81,7 +81,7 @@ type gcPacer struct {
 // started is called when the member begins serving.
 func (p *gcPacer) started() {
 	if p.starting.Swap(false) {
-		runtime.GC() // triggers adjust
+		runtime.GC() // triggers adjustGCPercent
 	}
 }
 

@@ -12,7 +12,8 @@ const (
 	// maxPause is the longest pause. A unit of work may have been slow only because it waited for a disk or a
 	// slow client.
 	maxPause = 20 * time.Millisecond
-	// lingerTime is longer than a request waits for a CPU while background work occupies all of them.
+	// pacingHoldDuration is how long a Pacer from NewWithHoldPeriod keeps pausing after the last request. It
+	// is longer than a request waits for a CPU while background work occupies all of them.
 	lingerTime = 50 * time.Millisecond
 )
 
@@ -37,10 +38,11 @@ type Pacer struct {
 	// pauseRatio is the length of a pause relative to the preceding unit of work.
 	pauseRatio float64
 	served     func() uint64
-	// lastServed is the result of served after the last unit of work. Requests served during a pause count
-	// toward the next unit.
+	// lastServed is the result of servedRequestCount after the last unit of work. Requests served during a
+	// pause count toward the next unit.
 	lastServed uint64
-	// linger is how long pausing continues after a request, and pauseUntil is the end of that period.
+	// holdAfterRequest is how long pausing continues after a request, and keepPacingUntil is the end of that
+	// period.
 	linger     time.Duration
 	pauseUntil time.Time
 	// workStart is when the current unit of work started.

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// sampleInterval is the time between two decisions.
+	// sampleInterval is how often the load is sampled and GOMAXPROCS is reconsidered.
 	sampleInterval = 100 * time.Millisecond
 	// maxRunnable is the maximum number of goroutines that may wait for a CPU, averaged over one interval.
 	maxRunnable = 2.0
@@ -59,7 +59,7 @@ func runTuner(done <-chan struct{}) {
 		case <-done:
 			return
 		case <-stepped:
-			pace.SignalLongTask() // put the signal back for meter.read
+			pace.SignalLongTask() // put the signal back for cpuLoadMeter.readSample
 		case <-ticker.C:
 		}
 		if was := c.singleCPU; c.update(m.read()) != was {
@@ -90,12 +90,12 @@ type sample struct {
 // governor decides between one CPU and all CPUs.
 type governor struct {
 	singleCPU bool
-	// inModeFor is how long the current mode has lasted, and lowUsageFor is how long one CPU would have been
-	// enough.
+	// timeInCurrentMode is the time since the last switch between one CPU and all CPUs. timeAtLowCPUUsage is
+	// how long one CPU would have been enough.
 	inModeFor, lowUsageFor time.Duration
 	// backoff is how long to use all CPUs before trying a single CPU again.
 	backoff time.Duration
-	// avgUsedCPUs is the moving average of sample.usedCPUs.
+	// avgUsedCPUs is the moving average of cpuLoadSample.usedCPUs.
 	avgUsedCPUs float64
 }
 
@@ -127,10 +127,11 @@ func (c *governor) update(s sample) (singleCPU bool) {
 // schedSamplingRate is 8 because the Go runtime records only every eighth scheduling latency.
 const schedSamplingRate = 8
 
-// meter measures the process's activity between successive calls to read.
+// meter measures the process's activity between successive calls to readSample.
 type meter struct {
 	samples []metrics.Sample
-	// waits, cpu and at are the values from the previous call.
+	// prevSchedLatencyCounts, prevCPUTime and prevSampleTime are the values from the previous call to
+	// readSample.
 	waits []uint64
 	cpu   time.Duration
 	at    time.Time

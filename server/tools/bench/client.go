@@ -17,8 +17,8 @@ import (
 type client interface {
 	Invoke(ctx context.Context, method string, request, reply proto.Message) error
 	open(ctx context.Context, method string) (stream, error)
-	// runWorker sends the worker's requests in the background until its next method returns false, and then
-	// calls ended.
+	// runWorker sends the worker's requests in the background until its prepareNextRequest method returns
+	// false, and then calls ended.
 	runWorker(s *worker, ended func())
 	Close() error
 }

@@ -11,13 +11,13 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 )
 
-// Values of Config.Client, which selects the gRPC client that generates the load.
+// Values of Config.ClientKind, which selects the gRPC client that generates the load.
 const (
 	ClientLean = "lean"
 	ClientGRPC = "grpc"
 )
 
-// Config holds the settings of a run. Flags sets the defaults, and Validate checks the values.
+// Config holds the settings of a run. AddFlags sets the defaults, and Validate checks the values.
 type Config struct {
 	Endpoints   []string
 	HostName    string

@@ -144,8 +144,8 @@ type expiryScenario struct {
 	watches    *watchSet
 	targetTime time.Time // start of the second in which the leases expire
 	ids        []int64
-	// earliest is the earliest valid expiry time of each lease: its TTL after the grant request was sent.
-	// deadlines is when it should have expired: its TTL after the response arrived.
+	// earliestExpiryTimes holds the earliest valid expiry time of each lease: its TTL after the grant request
+	// was sent. expectedExpiryTimes holds when it should have expired: its TTL after the response arrived.
 	earliest, deadlines           []time.Time
 	deleted                       []bool
 	firstDeletedAt, lastDeletedAt time.Time

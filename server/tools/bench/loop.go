@@ -31,10 +31,10 @@ type worker struct {
 	id     int
 	rng    *rand.Rand
 
-	// next sets the following fields.
+	// workload.prepareNextRequest sets the following fields.
 	method         string
 	request, reply proto.Message
-	kind           int // index into the recorder's kinds
+	kind           int // index into latencyRecorder.opKindNames
 	key            int
 	seq            int64 // sequence number of the operation, in start order
 	keyBytes       []byte
@@ -49,7 +49,8 @@ type worker struct {
 // loop runs a workload on a set of workers until there are no more requests.
 type loop struct {
 	workload workload
-	// do, if not nil, performs an operation that is not a single unary RPC, and blocks until it finishes.
+	// runCustomOperation, if not nil, performs an operation that is not a single unary RPC, and blocks until
+	// it finishes.
 	do       func(s *worker) error
 	recorder *recorder // nil disables recording
 	errors   *errorCounter

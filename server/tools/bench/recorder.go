@@ -33,7 +33,8 @@ type recorder struct {
 	series              []Interval
 }
 
-// shard collects the latencies of a subset of the workers since the last tick, to reduce lock contention.
+// shard collects the latencies of a subset of the workers since the current interval began, to reduce lock
+// contention.
 type shard struct {
 	mu     sync.Mutex
 	counts []*hdrhistogram.Histogram
@@ -100,14 +101,14 @@ func (r *recorder) tick() Interval {
 	return last
 }
 
-// percentileMicros returns a latency percentile of one kind of operation, up to the last tick.
+// percentileMicros returns a latency percentile of one kind of operation, up to the last closed interval.
 func (r *recorder) percentileMicros(kind int, percentile float64) float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return micros(r.totals[kind].ValueAtQuantile(percentile))
 }
 
-// merged returns the combined latencies of the kinds in [from, to), up to the last tick.
+// merged returns the combined latencies of the operation kinds in [from, to), up to the last closed interval.
 func (r *recorder) merged(from, to int) *hdrhistogram.Histogram {
 	sum := newHistogram()
 	for _, h := range r.totals[from:to] {

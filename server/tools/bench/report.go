@@ -26,10 +26,10 @@ type Report struct {
 	Seconds     float64          `json:"seconds"`
 	Errors      map[string]int64 `json:"errors,omitempty"`
 	Total       OperationStats   `json:"total"`
-	// Kinds breaks Total down if it covers several kinds of operations. It also lists the kinds that Total
-	// excludes.
+	// StatsByOpKind breaks TotalStats down if it covers several kinds of operations. It also lists the kinds
+	// that TotalStats excludes.
 	Kinds []OperationStats `json:"kinds,omitempty"`
-	// ClientCPU is the load generator's own CPU time per operation in Total.
+	// ClientCPU is the load generator's own CPU time per operation in TotalStats.
 	ClientCPU float64      `json:"clientCPUMicrosPerOperation"`
 	Server    *ServerUsage `json:"server,omitempty"`
 	// Metrics holds the scenario-specific results.

@@ -24,8 +24,8 @@ type watchSet struct {
 
 	mu        sync.Mutex
 	got, want int64
-	changed   chan struct{} // signaled when got increases
-	failed    chan struct{} // closed when failure is set
+	changed   chan struct{} // signaled when receivedEventCount increases
+	failed    chan struct{} // closed when failureErr is set
 	failure   error
 }
 

@@ -32,7 +32,8 @@ type Options struct {
 	// Revision is the revision to hash; 0 means the latest. Hashes of two members are comparable only for the
 	// same revision and the same compact revision.
 	Revision int64
-	// Read, if not nil, is called with the first group's state machine after all checks have passed.
+	// OnStateVerified, if not nil, is called with the first group's state machine after all checks have
+	// passed.
 	Read func(*state.Machine) error
 }
 

@@ -22,7 +22,7 @@ type Content struct {
 	Users           int   `json:"users"`
 	Roles           int   `json:"roles"`
 
-	// Hash is the result of HashKV at HashRevision.
+	// KVHash is the result of HashKV at HashRevision.
 	Hash         uint32 `json:"hash"`
 	HashRevision int64  `json:"hashRevision"`
 }

@@ -11,7 +11,7 @@ import (
 
 // metrics holds the values read from a member's /metrics endpoint, which requires no authentication.
 type metrics struct {
-	// reads and writes count the KV RPCs since the member started.
+	// readRPCCount and writeRPCCount count the KV RPCs since the member started.
 	reads, writes float64
 	hasLeader     bool
 }

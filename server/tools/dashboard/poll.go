@@ -29,8 +29,8 @@ type pollResult struct {
 	at time.Time
 	// members is the member list. If no member responds, it is the last known list.
 	members []*pb.Member
-	// statuses holds the members that responded, by member ID. failures holds the errors of the others, by
-	// URL.
+	// statusByMemberID holds the members that responded, by member ID. errorByURL holds the errors of the
+	// others, by URL.
 	statuses map[uint64]*memberStatus
 	failures map[string]error
 	// source is the member that provided the groups and keyspaces. It is nil if no member responded.

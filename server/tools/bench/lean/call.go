@@ -22,7 +22,7 @@ type Call struct {
 	body     []byte
 }
 
-// Start sends the call's request. If it returns an error, nothing was started and Done will not be called.
+// Start sends the call's request. If it returns an error, nothing was started and OnDone will not be called.
 func (c *Conn) Start(call *Call) error {
 	call.c, call.body = c, call.body[:0]
 	call.exchange.method, call.exchange.handler = call.Method, call

@@ -48,25 +48,26 @@ type Options struct {
 type Conn struct {
 	nc   net.Conn
 	opt  Options
-	wake chan struct{} // signaled when out may have data
-	stop chan struct{} // closed when err is set
+	wake chan struct{} // signaled when writeBuf may have data
+	stop chan struct{} // closed when closeErr is set
 	// settingsReceived is closed when the server's first SETTINGS frame arrives.
 	settingsReceived chan struct{}
 	goroutines       sync.WaitGroup
 
 	mu sync.Mutex
-	// out holds the frames that the writer has not picked up yet. While flushDeferred is set, the reader will
-	// wake the writer, so no other goroutine needs to.
+	// writeBuf holds the frames that the writer has not picked up yet. While flushDeferred is set, the reader
+	// will wake the writer, so no other goroutine needs to.
 	out           []byte
 	flushDeferred bool
 	// err is the reason that the connection accepts no more calls. It is set only once.
 	err     error
 	headers headerCache
 	nextID  uint32
-	// active holds the open exchanges by stream ID.
+	// active holds the open streams by stream ID.
 	active map[uint32]*exchange
-	// queued holds the exchanges that are waiting for the server's limit on concurrent streams, and blocked
-	// those that are waiting for flow control. An exchange is in each list at most once.
+	// streamsAwaitingOpen holds the streams that are waiting for the server's limit on concurrent streams,
+	// and streamsAwaitingWindow those that are waiting for flow control. A stream is in each list at most
+	// once.
 	queued, blocked []*exchange
 	sendWindow      int64 // the connection's send window
 	peer            peerSettings
@@ -139,7 +140,7 @@ func dial(ctx context.Context, addr string, config *tls.Config) (net.Conn, error
 	return nc, nil
 }
 
-// writePreface appends the connection preface and the initial frames to out.
+// writePreface appends the connection preface and the initial frames to writeBuf.
 func (c *Conn) writePreface() {
 	c.out = append(c.out, http2.ClientPreface...)
 	c.writeFrame(func(fr *http2.Framer) error {
@@ -152,8 +153,8 @@ func (c *Conn) writePreface() {
 	}
 }
 
-// writeFrame appends a frame to out using http2.Framer, which is too slow for the hot path. The caller must
-// hold mu.
+// writeFrame appends a frame to writeBuf using http2.Framer, which is too slow for the hot path. The caller
+// must hold mu.
 func (c *Conn) writeFrame(write func(*http2.Framer) error) {
 	b := bytes.NewBuffer(c.out)
 	if err := write(http2.NewFramer(b, nil)); err != nil {
@@ -169,7 +170,7 @@ func (c *Conn) Close() error {
 	return nil
 }
 
-// fail closes the connection and fails all its exchanges with err.
+// fail closes the connection and fails all its streams with err.
 func (c *Conn) fail(err error) {
 	c.mu.Lock()
 	if c.isStopped() {

@@ -19,8 +19,8 @@ const (
 	maxResponseBytes = math.MaxInt32
 )
 
-// responseHandler is the Call or Stream that receives an exchange's response. Its methods are called on the
-// reader goroutine.
+// responseHandler is the UnaryCall or Stream that receives an HTTP/2 stream's response. Its methods are
+// called on the reader goroutine.
 type responseHandler interface {
 	// deliver receives bytes of the response body. The caller holds Conn.mu.
 	deliver(b []byte)
@@ -28,16 +28,16 @@ type responseHandler interface {
 	finish(err error)
 }
 
-// exchange is one HTTP/2 stream: a request and its response. Conn.mu guards all fields except the first two,
-// which are immutable during the exchange.
+// http2Stream is one HTTP/2 stream: a request and its response. Conn.mu guards all fields except the first
+// two, which are immutable while the stream is in use.
 type exchange struct {
 	method  string
 	handler responseHandler
 
 	id            uint32 // stream ID; 0 until the stream is opened
 	sendWindow    int64  // the stream's send window
-	unsent        []byte // request bytes not sent yet; if an open exchange has any, it is in Conn.blocked
-	sendClosed    bool   // no more request data follows unsent
+	unsent        []byte // request bytes not sent yet; if an open stream has any, it is in Conn.streamsAwaitingWindow
+	sendClosed    bool   // no more request data follows unsentData
 	sentEndStream bool
 	unackedBytes  int // received bytes not yet returned in a WINDOW_UPDATE
 	status        responseStatus
@@ -52,8 +52,8 @@ type responseStatus struct {
 	message    string // grpc-message
 }
 
-// begin opens the exchange and sends its first message. last indicates that no other message follows. If
-// begin returns an error, nothing was sent and finish will not be called.
+// startStream opens the stream and sends its first message. last indicates that no other message follows. If
+// startStream returns an error, nothing was sent and onFinished will not be called.
 func (c *Conn) begin(x *exchange, m proto.Message, last bool) error {
 	c.mu.Lock()
 	if c.err != nil {
@@ -105,8 +105,8 @@ func (c *Conn) open(x *exchange) error {
 	return nil
 }
 
-// sendMessage sends m on an open exchange. If the flow control windows are too small, it buffers the
-// remainder and adds the exchange to the blocked list. The caller must hold mu.
+// sendMessage sends m on an open stream. If the flow control windows are too small, it buffers the remainder
+// and adds the stream to streamsAwaitingWindow. The caller must hold mu.
 func (c *Conn) sendMessage(x *exchange, m proto.Message) error {
 	start := len(c.out)
 	if len(x.unsent) > 0 {
@@ -164,9 +164,9 @@ func (c *Conn) sendBuffered(x *exchange) bool {
 	return false
 }
 
-// resumeWaiting continues the blocked and queued exchanges after a window has grown or a stream has closed.
-// It returns the exchanges that can never be opened. The caller must hold mu, and must release it before
-// notifying their handlers.
+// resumeWaiting continues the streams that wait for flow control or to be opened, after a window has grown or
+// a stream has closed. It returns the streams that can never be opened. The caller must hold mu, and must
+// release it before notifying their handlers.
 func (c *Conn) resumeWaiting() (refused []*exchange) {
 	still := c.blocked[:0]
 	for _, x := range c.blocked {
@@ -188,13 +188,13 @@ func (c *Conn) resumeWaiting() (refused []*exchange) {
 	return refused
 }
 
-// abort cancels the exchange with RST_STREAM. The caller must hold mu.
+// abort cancels the stream with RST_STREAM. The caller must hold mu.
 func (c *Conn) abort(x *exchange) {
 	c.remove(x)
 	c.writeFrame(func(fr *http2.Framer) error { return fr.WriteRSTStream(x.id, http2.ErrCodeCancel) })
 }
 
-// remove removes the exchange from all lists. The caller must hold mu.
+// remove removes the stream from all lists. The caller must hold mu.
 func (c *Conn) remove(x *exchange) {
 	delete(c.active, x.id)
 	if len(x.unsent) > 0 {

@@ -25,12 +25,12 @@ type reader struct {
 	endStream    bool // the current header block has END_STREAM set
 	unackedBytes int  // received bytes not yet returned in a connection-level WINDOW_UPDATE
 	gotSettings  bool // the first SETTINGS frame has arrived
-	// finished holds the exchanges that the current frame has completed. Their handlers are notified after mu
+	// finished holds the streams that the current frame has completed. Their handlers are notified after mu
 	// is released.
 	finished []finishedExchange
 }
 
-// finishedExchange is a completed exchange with its result.
+// finishedExchange is a completed stream with its result.
 type finishedExchange struct {
 	x   *exchange
 	err error
@@ -109,7 +109,7 @@ func (r *reader) handle(f http2.Frame) error {
 	return nil
 }
 
-// finish records an exchange's result, and lets a queued exchange use the freed stream.
+// finish records a stream's result, and lets a waiting stream open in its place.
 func (r *reader) finish(x *exchange, err error) {
 	r.finished = append(r.finished, finishedExchange{x, err})
 	r.resumeWaiting()
@@ -189,7 +189,7 @@ func (r *reader) onHeaderField(f hpack.HeaderField) {
 	}
 }
 
-// handleEndStream finishes an exchange whose response is complete.
+// handleEndStream finishes a stream whose response is complete.
 func (r *reader) handleEndStream(x *exchange) {
 	if x.sentEndStream {
 		r.c.remove(x)
@@ -270,7 +270,7 @@ func (r *reader) handleWindowUpdate(f *http2.WindowUpdateFrame) error {
 	return nil
 }
 
-// handleGoAway fails the exchanges that the server will not process.
+// handleGoAway fails the streams that the server will not process.
 func (r *reader) handleGoAway(f *http2.GoAwayFrame) {
 	c := r.c
 	gone := status.Errorf(codes.Unavailable, "the server sent GOAWAY: %s %s", f.ErrCode, f.DebugData())

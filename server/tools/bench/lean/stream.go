@@ -21,8 +21,8 @@ type Stream struct {
 	changed chan struct{} // signaled when the fields below change
 	// Guarded by Conn.mu:
 	in       []byte
-	consumed int // number of bytes of in that Receive has consumed
-	credited int // number of bytes of in that have been counted toward a WINDOW_UPDATE
+	consumed int // number of bytes of recvBuf that Receive has consumed
+	credited int // number of bytes of recvBuf that have been counted toward a WINDOW_UPDATE
 	ended    bool
 	err      error // io.EOF if the stream finished successfully
 }
@@ -116,7 +116,7 @@ func (s *Stream) tryReceive(m proto.Message) (bool, error) {
 	}
 }
 
-// releaseWindow returns flow control credit for the first n bytes of in. The caller must hold mu.
+// releaseWindow returns flow control credit for the first n bytes of recvBuf. The caller must hold mu.
 func (s *Stream) releaseWindow(n int) {
 	x := &s.exchange
 	if n > s.credited {

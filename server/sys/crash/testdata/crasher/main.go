@@ -32,7 +32,7 @@ import (
 )
 
 func main() {
-	crash.Handle()
+	crash.ConfigureCrashHandling()
 	switch os.Args[1] {
 	case "panic":
 		go panic("a bug")
