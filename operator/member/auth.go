@@ -29,7 +29,8 @@ type AuthAdmin interface {
 
 // Auth is the state of authentication, as members report it.
 type Auth struct {
-	// Known is true if any member has reported whether authentication is enabled. Enabled is valid only then.
+	// IsKnown is true if any member has reported whether authentication is enabled. Enabled is valid only
+	// then.
 	Known, Enabled bool
 	// Password is the entry of Credentials.RootPasswords that the members accept. It is empty if they need
 	// none or accept none.

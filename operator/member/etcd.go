@@ -116,8 +116,8 @@ func (e *EtcdClient) query(ctx context.Context, endpoint string) endpointResult 
 	return a
 }
 
-// mergeResults builds a View with the member list of the member that has the highest applied index. Each list
-// is linearizable at the time of its own read, so the latest one wins.
+// mergeEndpointResults builds a ClusterView with the member list of the member that has the highest applied
+// index. Each list is linearizable at the time of its own read, so the latest one wins.
 func mergeResults(endpoints []string, results []endpointResult) View {
 	v := View{Status: map[string]Status{}, Errs: map[string]error{}}
 	var best *endpointResult

@@ -75,11 +75,12 @@ type PlacedKeyspace struct {
 
 // CPUUsage is the CPU usage of a member's process.
 type CPUUsage struct {
-	// Seconds is the total CPU time, and Count is the number of CPUs that the process may use (GOMAXPROCS).
+	// TotalSeconds is the CPU time that the process has used, and AvailableCPUs is the number of CPUs that it
+	// may use (GOMAXPROCS).
 	Seconds, Count float64
 }
 
-// Load implements Groups.
+// FetchLoad implements RaftGroupAdmin.
 func (e *EtcdClient) Load(ctx context.Context, endpoints map[ID]string) (Load, error) {
 	var out Load
 	err := e.callAsAdmin(ctx, slices.Sorted(maps.Values(endpoints)), func(ctx context.Context, c grpc.ClientConnInterface) error {
@@ -121,7 +122,7 @@ func isUpgraded(r *metastorepb.UpgradeStatusResponse) bool {
 		!slices.ContainsFunc(r.GetMembers(), func(m *metastorepb.MemberLevel) bool { return m.GetLevel() != r.GetLevel() })
 }
 
-// AddGroup implements Groups.
+// AddGroup implements RaftGroupAdmin.
 func (e *EtcdClient) AddGroup(ctx context.Context, endpoints []string) (uint32, error) {
 	var id uint32
 	err := e.callAsAdmin(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
@@ -135,7 +136,7 @@ func (e *EtcdClient) AddGroup(ctx context.Context, endpoints []string) (uint32, 
 	return id, nil
 }
 
-// MoveKeyspace implements Groups.
+// MoveKeyspace implements RaftGroupAdmin.
 func (e *EtcdClient) MoveKeyspace(ctx context.Context, endpoints []string, name string, to uint32) error {
 	err := e.callAsAdmin(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
 		_, err := metastorepb.NewKeyspacesClient(c).Move(ctx, &metastorepb.KeyspaceMoveRequest{Name: name, Group: to})

@@ -59,7 +59,7 @@ type Keyspace struct {
 	SizeBytes int64
 	// QuotaBytes is the effective quota, after defaulting. It is negative if there is no quota.
 	QuotaBytes int64
-	// Full and Corrupt are true if the keyspace has a NOSPACE or a CORRUPT alarm.
+	// HasNoSpaceAlarm and HasCorruptAlarm report the keyspace's own NOSPACE and CORRUPT alarms.
 	Full, Corrupt bool
 }
 
@@ -100,7 +100,7 @@ func (s KeyspaceSettings) diff(from KeyspaceSettings) *metastorepb.KeyspaceSetti
 
 var _ Keyspaces = (*EtcdClient)(nil)
 
-// Keyspace implements Keyspaces.
+// GetKeyspace implements KeyspaceAdmin.
 func (e *EtcdClient) Keyspace(ctx context.Context, endpoints []string, name string) (Keyspace, error) {
 	var out Keyspace
 	err := e.callKeyspaces(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
@@ -160,7 +160,7 @@ func checkDeleted(ctx context.Context, c metastorepb.KeyspacesClient, name strin
 	return nil
 }
 
-// CreateKeyspace implements Keyspaces.
+// CreateKeyspace implements KeyspaceAdmin.
 func (e *EtcdClient) CreateKeyspace(ctx context.Context, endpoints []string, name string, s KeyspaceSettings) error {
 	err := e.callKeyspaces(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
 		_, err := c.Create(ctx, &metastorepb.KeyspaceCreateRequest{Name: name, Settings: s.diff(KeyspaceSettings{})})
@@ -172,7 +172,7 @@ func (e *EtcdClient) CreateKeyspace(ctx context.Context, endpoints []string, nam
 	return nil
 }
 
-// SetKeyspace implements Keyspaces.
+// UpdateKeyspaceSettings implements KeyspaceAdmin.
 func (e *EtcdClient) SetKeyspace(ctx context.Context, endpoints []string, name string, from, to KeyspaceSettings) error {
 	err := e.callKeyspaces(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
 		_, err := c.Set(ctx, &metastorepb.KeyspaceSetRequest{Name: name, Settings: to.diff(from)})
@@ -184,7 +184,7 @@ func (e *EtcdClient) SetKeyspace(ctx context.Context, endpoints []string, name s
 	return nil
 }
 
-// DisarmKeyspace implements Keyspaces.
+// DisarmKeyspaceAlarms implements KeyspaceAdmin.
 func (e *EtcdClient) DisarmKeyspace(ctx context.Context, endpoints []string, name string) error {
 	err := e.callKeyspaces(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
 		_, err := c.Disarm(ctx, &metastorepb.KeyspaceDisarmRequest{Name: name})
@@ -196,7 +196,7 @@ func (e *EtcdClient) DisarmKeyspace(ctx context.Context, endpoints []string, nam
 	return nil
 }
 
-// DeleteKeyspace implements Keyspaces.
+// DeleteKeyspace implements KeyspaceAdmin.
 func (e *EtcdClient) DeleteKeyspace(ctx context.Context, endpoints []string, name string) error {
 	err := e.callKeyspaces(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
 		_, err := c.Delete(ctx, &metastorepb.KeyspaceDeleteRequest{Name: name})

@@ -18,8 +18,8 @@ import (
 	"strings"
 )
 
-// ErrNotFound is returned by Promote, Remove and MoveLeader if the cluster has no member with that ID. The
-// caller of Remove may treat it as success.
+// ErrNotFound is returned by PromoteLearner, RemoveMember and MoveLeader if the cluster has no member with
+// that ID. The caller of RemoveMember may treat it as success.
 var ErrNotFound = errors.New("member not found")
 
 // ErrNotReady means that the cluster rejected a change for a transient reason: a learner has not caught up, a
@@ -93,7 +93,7 @@ const (
 	Corrupt = "CORRUPT"
 )
 
-// Alarm is an alarm of a member; Member is 0 if the alarm concerns the whole cluster.
+// Alarm is an alarm of a member. MemberID is 0 if the alarm concerns the whole cluster.
 type Alarm struct {
 	Type   string
 	Member ID
@@ -149,8 +149,8 @@ func (v View) Revision() int64 {
 	return newest
 }
 
-// WriteFingerprint combines the fingerprints of the responding members. It changes with every write that
-// Revision does not cover, and also if a member is lagging.
+// WriteFingerprint combines the Status.WriteFingerprint values of the responding members. It changes with
+// every write that does not raise HighestRevision, and also if a member is lagging.
 func (v View) WriteFingerprint() string {
 	var all []string
 	for _, s := range v.Status {

@@ -21,9 +21,11 @@ import (
 //	key    /metastore.io/v1/restores/KEYSPACE   ("default" for restores of the whole cluster)
 //	value  request IDs, oldest first, each followed by "\n"
 type RestoreRecords interface {
-	// HasRestore reports whether a request is recorded for a keyspace. The read is linearizable.
+	// IsRestoreRecorded reports whether the restore with the given request ID is recorded as completed for a
+	// keyspace. The read is linearizable.
 	HasRestore(ctx context.Context, endpoints []string, keyspace, request string) (bool, error)
-	// RecordRestore records a request. It writes nothing if the request is recorded already.
+	// RecordRestore records that the restore with the given request ID has completed. It writes nothing if
+	// that ID is recorded already.
 	RecordRestore(ctx context.Context, endpoints []string, keyspace, request string) error
 }
 
@@ -73,7 +75,8 @@ func (e *EtcdClient) RecordRestore(ctx context.Context, endpoints []string, keys
 	return nil
 }
 
-// readRestores returns the requests in a record and its mod revision, which is 0 if there is no record.
+// readRestoreRecord returns the request IDs stored under key, and the key's mod revision, which is 0 if the
+// key does not exist.
 func readRestores(ctx context.Context, kv pb.KVClient, key []byte) (requests []string, revision int64, err error) {
 	r, err := kv.Range(ctx, &pb.RangeRequest{Key: key})
 	if err != nil || len(r.Kvs) == 0 {

@@ -16,7 +16,8 @@ const firstLevel = 1
 // Upgrades reads and raises the feature level of a cluster, as the administrator of the default
 // keyspace.
 type Upgrades interface {
-	// FeatureLevels fails unless every member responds.
+	// FeatureLevels returns the cluster's feature level and the newest one that its members support. It fails
+	// unless every member responds.
 	FeatureLevels(ctx context.Context, endpoints []string) (FeatureLevels, error)
 	// FinishUpgrade raises the cluster to the newest feature level of its members, and returns that
 	// level. It is idempotent, and cannot be undone.
@@ -25,11 +26,12 @@ type Upgrades interface {
 
 // FeatureLevels compares the feature level of a cluster with what its members support.
 type FeatureLevels struct {
-	// Used is the cluster's level, and Supported the newest level that any member supports.
+	// ClusterLevel is the feature level that the cluster runs at, and MaxSupportedLevel the newest level that
+	// any member supports.
 	Used, Supported uint32
 }
 
-// FeatureLevels implements Upgrades.
+// FeatureLevels implements UpgradeAdmin.
 func (e *EtcdClient) FeatureLevels(ctx context.Context, endpoints []string) (FeatureLevels, error) {
 	var r *metastorepb.UpgradeStatusResponse
 	err := e.callAsAdmin(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) (err error) {
@@ -50,7 +52,7 @@ func (e *EtcdClient) FeatureLevels(ctx context.Context, endpoints []string) (Fea
 	return FeatureLevels{Used: r.GetLevel(), Supported: r.GetNewestLevel()}, nil
 }
 
-// FinishUpgrade implements Upgrades.
+// FinishUpgrade implements UpgradeAdmin.
 func (e *EtcdClient) FinishUpgrade(ctx context.Context, endpoints []string) (uint32, error) {
 	var level uint32
 	err := e.callAsAdmin(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {

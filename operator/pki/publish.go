@@ -12,14 +12,15 @@ import (
 // Published is the certificate and CA bundle that the members currently have for one port.
 type Published struct {
 	Pair
-	// ChangedAt is when the Pair was last written.
+	// ChangedAt is when the KeyPair was last written to the members' Secret.
 	ChangedAt time.Time
 }
 
-// Publish moves the members' certificate one step closer to source. Members see a Secret change at different
-// times, so a CA is rotated in three steps, PropagationDelay apart: all members trust both CAs, then all
-// present the new certificate, then all drop the old CA. A new certificate from a CA that is already trusted
-// is used immediately. changed is false if nothing has to be written now.
+// NextRotationStep returns what the members' Secret should hold to move one step closer to source. Members
+// see a Secret change at different times, so a CA is rotated in three steps, SecretPropagationDelay apart:
+// all members trust both CAs, then all present the new certificate, then all drop the old CA. A new
+// certificate from a CA that is already trusted is used immediately. changed is false if nothing has to be
+// written now.
 func Publish(p Published, source Pair, l Lifetimes, now time.Time) (next Published, changed bool) {
 	next = Published{Pair: p.Pair, ChangedAt: now}
 	missing, extra := subtract(source.CA, p.CA), subtract(p.CA, source.CA)

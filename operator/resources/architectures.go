@@ -31,9 +31,9 @@ func Architectures(configured, current []string, user *v1alpha1.PodTemplateOverl
 	return []string{runtime.GOARCH}
 }
 
-// JobArchitectures returns the node architectures for a cluster's Jobs and archivers. An empty result allows
-// any. A cluster that has served keeps the architectures of its members. c is nil if the cluster no longer
-// exists.
+// JobNodeArchitectures returns the node architectures for a cluster's Jobs and archivers. An empty result
+// allows any. Once a cluster has served clients, its Jobs use the same architectures as its members. c is nil
+// if the cluster no longer exists.
 func JobArchitectures(c *v1alpha1.MetaStoreCluster, configured []string) []string {
 	switch {
 	case c == nil:

@@ -111,7 +111,7 @@ func (a Archiver) Deployment() *appsv1.Deployment {
 	}
 }
 
-// asJob describes the archiver's pod as a Job, so that both are built by the same rules.
+// toJobBuilder describes the archiver's pod as a Job's pod, so that both are built by the same rules.
 func (a Archiver) asJob() Job {
 	t, changes := &a.Schedule.Spec.Template.Spec, a.Schedule.Spec.Changes
 	everySeconds, keepDays := v1alpha1.DefaultChangesEverySeconds, v1alpha1.DefaultChangesKeepDays

@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// annotationRecipients holds Archiver.RecipientsHash on an archiver's Deployment.
+// annotationRecipientsHash holds ArchiverBuilder.AgeRecipientsHash on an archiver's Deployment.
 const annotationRecipients = "metastore.io/recipients-hash"
 
 // outputFlags are the archiver flags that determine the archive's destination, encryption and retention.

@@ -28,8 +28,9 @@ const (
 type MemberConnection struct {
 	// Endpoints are the client URLs of all members.
 	Endpoints []string
-	// CASecret holds the CA of the members' serving certificates, and is empty if client TLS is disabled.
-	// ClientSecret holds the client certificate to present, and is empty if there is none.
+	// CASecretName names the Secret with the CA of the members' serving certificates, and is empty if client
+	// TLS is disabled. ClientCertSecretName names the Secret with the client certificate to present, and is
+	// empty if there is none.
 	CASecret, ClientSecret string
 	// UseAdminCert is true if the Job presents the admin certificate in CASecret. The Job needs it to read
 	// all keyspaces as soon as any member requires it. Members that do not trust it yet reject the Job, which

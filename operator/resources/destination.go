@@ -21,7 +21,8 @@ const (
 	encryptName  = "age"
 )
 
-// JobParts is a fragment of a Job's container settings. Fragments are combined with Merge.
+// PodFragment holds the arguments, environment and volumes that one feature adds to a Job's pod. Fragments
+// are combined with Merge.
 type JobParts struct {
 	Args    []string
 	Env     []corev1.EnvVar
@@ -122,7 +123,7 @@ func proxyEnv(p *v1alpha1.ObjectStoreProxy) (env []corev1.EnvVar) {
 	return append(env, corev1.EnvVar{Name: "NO_PROXY", Value: strings.TrimSuffix(".svc,"+p.NoProxy, ",")})
 }
 
-// Artifact returns the path of name relative to the root that Destination passes to a Job.
+// PathInDestination returns the path of name relative to the root that DestinationFragment passes to a Job.
 func Artifact(d v1alpha1.BackupDestination, name string) string {
 	if d.PVC != nil {
 		return path.Join(d.PVC.SubPath, name)

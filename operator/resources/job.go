@@ -33,12 +33,12 @@ const (
 	probeSeconds, probeFailures = int32(60), int32(30)
 )
 
-// Job describes a Job that runs the server image. Like a member, its pod runs as a non-root user with a
-// read-only root file system.
+// JobBuilder builds a Job that runs the server image. Like a member, the Job's pod runs as a non-root user
+// with a read-only root file system.
 type Job struct {
 	Name, Namespace string
-	// Cluster is the name of the cluster or keyspace that the Job is for, and Component the
-	// value of its component label.
+	// InstanceName is the name of the cluster or keyspace that the Job is for, and ComponentLabel the value
+	// of its app.kubernetes.io/component label.
 	Cluster, Component string
 	Owner              metav1.OwnerReference
 	Image              string
@@ -48,7 +48,7 @@ type Job struct {
 	Pod *v1alpha1.PodTemplateOverlay
 	// Architectures are the node architectures that the pod may run on. An empty list allows any.
 	Architectures []string
-	// Command comes before the arguments of Parts, for example: backup take NAME.
+	// Command comes before the arguments of PodFragment, for example: backup take NAME.
 	Command         []string
 	Parts           JobParts
 	Resources       *v1alpha1.MemberResources
@@ -67,7 +67,7 @@ func JobName(owner, purpose string) string {
 	return strings.TrimSuffix(name[:maxJobNameLength-9], ".") + "-" + hex.EncodeToString(sum[:4])
 }
 
-// Object builds the Job. An evicted pod does not count as a failure, and a replacement pod starts only after
+// Build returns the Job. An evicted pod does not count as a failure, and a replacement pod starts only after
 // the previous one has terminated.
 func (j Job) Object() *batchv1.Job {
 	labels := Labels(j.Cluster)
@@ -157,7 +157,7 @@ func (j Job) container() corev1.Container {
 	if r := j.Resources; r != nil {
 		c.Resources = corev1.ResourceRequirements{Requests: r.Requests, Limits: r.Limits}
 		if limit, ok := r.Limits[corev1.ResourceMemory]; ok {
-			// A tenth is left for memory outside the Go heap.
+			// GOMEMLIMIT leaves a tenth of the container's limit for memory outside the Go heap.
 			c.Env = append(c.Env, corev1.EnvVar{Name: "GOMEMLIMIT", Value: strconv.FormatInt(limit.Value()/10*9, 10)})
 		}
 	}

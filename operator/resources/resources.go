@@ -69,7 +69,7 @@ type Builder struct {
 	uidPolicy    UIDPolicy
 	// keyspaceDomains are the keyspace domains that members are configured with.
 	keyspaceDomains []string
-	// hasAdminCA is true if the certificates Secret contains the admin CA.
+	// hasAdminCA is true if the Secret that members mount contains the CA for keyspace administrators.
 	hasAdminCA bool
 	// architectures are the node architectures that pods may run on. An empty list allows any.
 	architectures []string

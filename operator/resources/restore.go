@@ -66,8 +66,8 @@ type RestoreJobs struct {
 // RestoreID identifies a restore on the volume that it writes.
 func RestoreID(r *v1alpha1.MetaStoreRestore) string { return string(r.UID) }
 
-// FinishCommand returns the command that a user can run in the first member's pod if the Finish Job has
-// failed.
+// ManualFinishRestoreCommand returns the command that a user can run in the first member's pod if the Job
+// from FinishRestoreJob has failed.
 func FinishCommand(r *v1alpha1.MetaStoreRestore) string {
 	return "metastore backup finish " + strings.Join(dataDirArgs(r), " ")
 }
@@ -177,7 +177,8 @@ func (b Builder) SeedPVC(annotations map[string]string) *corev1.PersistentVolume
 	return &pvc
 }
 
-// nameArg returns Name escaped for a container argument, in which the kubelet would expand $(VARIABLE).
+// escapedPathArg returns Path escaped for a container argument, in which the kubelet would expand
+// $(VARIABLE).
 func (s Source) nameArg() string { return strings.ReplaceAll(s.Name, "$", "$$") }
 
 func (s Source) parts() JobParts {

@@ -28,7 +28,7 @@ type MemberConfig struct {
 	NewCluster bool
 	// Peers are the ordinals in the member's initial cluster, including its own.
 	Peers []int
-	// TLSPeers are the Peers whose peer URL uses TLS.
+	// TLSPeerOrdinals are the PeerOrdinals whose peer URL uses TLS.
 	TLSPeers []int
 	// RecoveryID, if set, makes the member force a new cluster the first time that it starts with this value.
 	RecoveryID string

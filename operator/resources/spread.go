@@ -25,7 +25,8 @@ func (b Builder) affinity(user *corev1.Affinity) *corev1.Affinity {
 	}}
 }
 
-// spread returns the user's or the default constraints, and the one for spec.requiredSpread.
+// topologySpreadConstraints returns the user's or the default constraints, and the one for
+// spec.requiredSpread.
 func (b Builder) spread(user *[]corev1.TopologySpreadConstraint, replicas int) []corev1.TopologySpreadConstraint {
 	var out []corev1.TopologySpreadConstraint
 	if user != nil {

@@ -12,7 +12,8 @@ type sanitizingBody struct {
 	io.Closer
 	decoder *json.Decoder
 	unread  bytes.Reader
-	// inList is true while the decoder is among the items of a list, and separator precedes the next item.
+	// inListItems is true while the decoder is among the items of a list, and itemSeparator precedes the next
+	// item.
 	inList    bool
 	separator string
 }
@@ -34,7 +35,7 @@ func (b *sanitizingBody) Read(p []byte) (int, error) {
 
 // nextDocument returns an object, a watch event, or a list up to its first item.
 func (b *sanitizingBody) nextDocument() ([]byte, error) {
-	if _, err := b.decoder.Token(); err != nil { // {
+	if _, err := b.decoder.Token(); err != nil { // consume the opening "{"
 		return nil, err
 	}
 	document, err := b.appendFields([]byte("{"), "")
@@ -48,7 +49,7 @@ func (b *sanitizingBody) nextDocument() ([]byte, error) {
 // nextItem returns an item of a list, or what follows the last item.
 func (b *sanitizingBody) nextItem() ([]byte, error) {
 	if b.inList = b.decoder.More(); !b.inList {
-		if _, err := b.decoder.Token(); err != nil { // ]
+		if _, err := b.decoder.Token(); err != nil { // consume the closing "]"
 			return nil, err
 		}
 		return b.appendFields([]byte("]"), ",")
@@ -94,6 +95,6 @@ func (b *sanitizingBody) appendFields(out []byte, separator string) ([]byte, err
 		}
 		out = append(out, value...)
 	}
-	_, err := b.decoder.Token() // }
+	_, err := b.decoder.Token() // consume the closing "}"
 	return append(out, '}'), err
 }

@@ -42,7 +42,7 @@ func sanitizeDocument(raw json.RawMessage) (out json.RawMessage, changed bool, e
 	var doc struct {
 		Kind         string
 		Spec, Status any
-		Object       json.RawMessage // of a watch event
+		Object       json.RawMessage // set only in a watch event
 	}
 	if err := decode(raw, &doc); err != nil {
 		return nil, false, err

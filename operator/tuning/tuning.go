@@ -22,7 +22,7 @@ const (
 	// assumedMemoryBytes is the memory that RocksDB is tuned for if the spec has neither a limit nor a
 	// request.
 	assumedMemoryBytes = 1024 * mib
-	// assumedCPUMillis is the corresponding assumption for CPU.
+	// assumedCPUMillis is the CPU that RocksDB is tuned for if the spec has neither a limit nor a request.
 	assumedCPUMillis = 2000
 
 	// maxNativePercent is the maximum share of the memory limit for RocksDB's block cache and memtables. The

@@ -22,8 +22,8 @@ type ArchiverOptions struct {
 	To      destination.Location
 	Members Members
 	Codec   Codec
-	// FlushInterval is the time between two segments, Retention the length of the recovery window, and
-	// BaseInterval the time between two base snapshots.
+	// FlushInterval is the time between two segment uploads, Retention the length of the recovery window, and
+	// BaseSnapshotInterval the time between two base snapshots.
 	FlushInterval, Retention, BaseInterval time.Duration
 	Logger                                 *slog.Logger
 }
@@ -75,7 +75,7 @@ const readTimeout = 10 * time.Second
 // changeSource implements pitr.Source. It reads from one member until a request fails.
 type changeSource struct {
 	selector *memberSelector
-	// member is nil while no member is selected.
+	// currentMember is the member that requests go to, or nil while none is selected.
 	member *sourceMember
 }
 

@@ -22,13 +22,13 @@ func (m *Manifest) commitMarkerName() string {
 	return path.Join(m.Name, m.withAttempt(commitMarkerFile))
 }
 
-// deleteEarlierAttempts deletes the files left by earlier processes. before lists the files that existed
-// before the name lock was written, and own is the ownership that the earlier lock proves. The objects of a
-// process that has written its commit marker are kept. A process that writes its marker later sees this
-// process's lock and aborts.
+// deleteEarlierAttempts deletes the files left by earlier processes that tried to take this backup. before
+// lists the files that existed before this process wrote the name lock, and own tells which of them MetaStore
+// wrote. The objects of a process that has written its commit marker are kept, because its manifest may still
+// arrive. A process that writes its commit marker later sees this process's name lock and aborts.
 //
-// Some object stores return stale listings, so the markers are read by name. The manifest is read last,
-// because a process writes its manifest before it deletes its commit marker.
+// Some object stores return stale listings, so the commit markers are read by name. The manifest is read
+// last, because a process writes its manifest before it deletes its commit marker.
 func (t *backupWriter) deleteEarlierAttempts(ctx context.Context, before []string, own ownership) error {
 	if len(before) == 0 || !own.hasProof {
 		return nil

@@ -19,9 +19,9 @@ import (
 // deleteEarlierAttempts.
 const commitTimeout = 2 * time.Minute
 
-// commit writes the manifest, which makes the backup visible. From then on, the backup may be the only copy
-// of the data. commit therefore checks both before and after that all objects exist, in case the backup is
-// being deleted concurrently.
+// commitManifest writes the manifest, which makes the backup visible. From then on, the backup may be the
+// only copy of the data. commitManifest therefore checks both before and after the write that all objects
+// exist, in case the backup is being deleted concurrently.
 func (t *backupWriter) commit(ctx context.Context) error {
 	t.manifest.Format = t.manifest.minFormat()
 	b, err := t.manifest.encode()

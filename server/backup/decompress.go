@@ -14,8 +14,8 @@ import (
 	"metastore.io/metastore/server/store/etcdsnap"
 )
 
-// decompress returns the path of an uncompressed version of a user-supplied snapshot file. If the file is
-// compressed, decompress writes a copy to the directory that tempDir returns.
+// decompressSnapshotFile returns the path of an uncompressed version of a user-supplied snapshot file. If the
+// file is compressed, it writes an uncompressed copy to the directory that tempDir returns.
 func decompress(ctx context.Context, file string, tempDir func() (string, error)) (string, error) {
 	source, err := etcdsnap.OpenSource(file)
 	if errors.Is(err, etcdsnap.ErrBehindWAL) {

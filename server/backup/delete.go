@@ -14,8 +14,8 @@ import (
 )
 
 // Delete deletes a change archive, or a complete or incomplete backup. It is not an error if neither exists.
-// If clusterID is not empty, only a backup of that cluster is deleted. Files that MetaStore did not provably
-// write are kept. Delete can be retried after an interruption.
+// If clusterID is not empty, only a backup of that cluster is deleted. Files that MetaStore cannot identify
+// as its own are kept. Delete can be retried after an interruption.
 func Delete(ctx context.Context, name string, from destination.Location, clusterID string) error {
 	if err := errors.Join(checkSourceName(name), checkClusterID(clusterID)); err != nil {
 		return err
@@ -56,8 +56,8 @@ func DeleteIncomplete(ctx context.Context, name string, from destination.Locatio
 	return deleteBackup(ctx, s, name, clusterID)
 }
 
-// deleteBackup deletes the files of a backup that MetaStore provably wrote. The proof of ownership is deleted
-// last, so that an interrupted deletion can be retried.
+// deleteBackup deletes the files of a backup that its manifest or name locks identify as written by
+// MetaStore. The manifest and the locks are deleted last, so that an interrupted deletion can be retried.
 func deleteBackup(ctx context.Context, s destination.Store, name, clusterID string) error {
 	if err := s.Check(ctx, true); err != nil {
 		return err
@@ -88,8 +88,8 @@ func deleteBackup(ctx context.Context, s destination.Store, name, clusterID stri
 // with WrongCluster if the files may belong to a cluster other than clusterID.
 //
 // For a complete backup, beginDeletion replaces the manifest with a name lock, which hides the backup but
-// still proves ownership of its objects. If the destination rejects the lock, the manifest remains as the
-// proof.
+// still lists its objects for a retry. If the destination rejects the lock, the manifest is kept for that
+// purpose.
 func beginDeletion(ctx context.Context, s destination.Store, name, clusterID string) (own ownership, locks []string, err error) {
 	m, manifestErr := readManifest(ctx, s, name, clusterID)
 	switch reason := failure.ReasonOf(manifestErr); {

@@ -147,7 +147,7 @@ func (s *dirSwap) prepare() (io.Closer, error) {
 		if err := s.rollBack(); err != nil {
 			return nil, err
 		}
-		if err := s.requireAbsent(s.discardedDir, s.writtenDir, s.undoneDir); err != nil { // undo and finish need these paths
+		if err := s.requireAbsent(s.discardedDir, s.writtenDir, s.undoneDir); err != nil { // undoing or finishing the restore needs these paths
 			return nil, err
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// A path next to the data directory does not prove ownership: DIR.old-1 could belong to the user. A restore
+// A directory's name does not show that a restore created it: DIR.old-1 could belong to the user. A restore
 // deletes or moves such a directory only if it contains one of these marker files, or a restore record with
 // this restore's ID.
 const (
@@ -59,7 +59,8 @@ func (s *dirSwap) createMarker(dir, marker string) error {
 	return nil
 }
 
-// unmarkReplaced removes the marker from a data directory whose replacement was abandoned or undone.
+// removeReplacedMarker removes the REPLACED-ID marker file from a data directory whose replacement was
+// abandoned or undone.
 func (s *dirSwap) unmarkReplaced() error {
 	marked, err := s.hasMarker(s.dir, s.replacedMarker())
 	if err != nil || !marked {
@@ -71,9 +72,9 @@ func (s *dirSwap) unmarkReplaced() error {
 	return nil
 }
 
-// hasPrevious reports whether the replaced data directory is at s.previousDir, and fails if something else is
-// there. Older versions did not mark that directory, so their restore record serves as the proof, in
-// whichever directory it is now.
+// hasPreviousDataDir reports whether the replaced data directory is at s.previousDataDir, and fails if
+// something else is there. Older versions put no marker file into that directory, so it is also accepted if
+// the restore record, wherever that is now, shows that such a version replaced a directory.
 func (s *dirSwap) hasPrevious() (bool, error) {
 	if exists, err := s.exists(s.previousDir); err != nil || !exists {
 		return false, err
@@ -129,7 +130,7 @@ func (s *dirSwap) removeWorkDir() error {
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(s.removeAllExcept(s.workDir, workMarker), lock.Close()); err != nil { // close the lock before deleting the marker: NFS cannot unlink an open file
+		if err := errors.Join(s.removeAllExcept(s.workDir, workMarker), lock.Close()); err != nil { // close the lock before deleting the locked marker file: NFS cannot unlink an open file
 			return failure.LocalIO("remove "+s.workDir, err)
 		}
 	}
@@ -148,9 +149,9 @@ func (s *dirSwap) removeIfRestored(dir string) error {
 	return s.removeIfMarked(dir, restoreRecordFile)
 }
 
-// removeIfMarked deletes dir if it contains the marker or is empty, and otherwise does nothing. The marker is
-// deleted last, so that an interrupted deletion can be retried. Files that were created by neither a member
-// nor a restore are kept, and then so is the marker.
+// removeDirIfMarked deletes dir if it contains the given marker file or is empty, and otherwise does nothing.
+// The marker file is deleted last, so that an interrupted deletion can be retried. Files that were created by
+// neither a member nor a restore are kept, and then so is the marker file.
 func (s *dirSwap) removeIfMarked(dir, marker string) error {
 	names, isDir, err := s.list(dir)
 	if err != nil || !isDir || len(names) > 0 && !slices.Contains(names, marker) {
@@ -201,7 +202,7 @@ func (s *dirSwap) classifyEntries(dir string) (owned, foreign []string, err erro
 	return owned, foreign, err
 }
 
-// removeAllExcept durably deletes everything in dir except the marker.
+// removeAllExceptMarker durably deletes everything in dir except the given marker file.
 func (s *dirSwap) removeAllExcept(dir, marker string) error {
 	names, err := s.fs.List(dir)
 	if err != nil {

@@ -23,7 +23,7 @@
 // A name lock lists the file names that it reserves; see ownership.go. Only files covered by a name lock or
 // the manifest are ever deleted.
 //
-// If the directory was not empty when the backup started, "-" and Manifest.Attempt are appended to
+// If the directory was not empty when the backup started, "-" and Manifest.AttemptID are appended to
 // snapshot.db, keyspaces.tar and completing. Versions that support only formats 1 and 2 derive the object
 // names from the backup's name, so these names require format 3.
 //

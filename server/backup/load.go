@@ -31,13 +31,13 @@ type LoadOptions struct {
 	Name  string
 	From  destination.Location
 	Codec Codec
-	// EtcdSnapshot and ClusterID have the same meaning as in RestoreOptions.
+	// IsEtcdSnapshot and ExpectedClusterID have the same meaning as in RestoreOptions.
 	EtcdSnapshot bool
 	ClusterID    string
 	// Keyspace selects the keyspace in the backup. If it is empty, the backup's only keyspace is used, or
 	// else the keyspace named by the first DNS label of the endpoint.
 	Keyspace string
-	// Until, if set, means that Name is a change archive, and selects the recovery point.
+	// RecoveryTarget, if set, means that BackupName is a change archive, and selects the recovery point.
 	Until pitr.Target
 	// Members must point at the address of the keyspace to be replaced.
 	Members Members
@@ -49,8 +49,8 @@ type LoadOptions struct {
 // defaultKeyspace is the name of the keyspace that exists in every cluster.
 const defaultKeyspace = changefeed.DefaultName
 
-// Load verifies a backup and then replaces the contents of a running keyspace with it. The keyspace is
-// unchanged until the new contents are complete, so Load can be retried at any time.
+// LoadIntoKeyspace verifies a backup and then replaces the contents of a running keyspace with it. The
+// keyspace is unchanged until the new contents are complete, so the call can be retried at any time.
 func Load(ctx context.Context, o LoadOptions) (*Result, error) {
 	err := errors.Join(checkClusterID(o.ClusterID), checkSourceName(o.Name), o.Members.validate(), checkTarget(o.Until, o.EtcdSnapshot))
 	if err == nil && o.EtcdSnapshot && (o.ClusterID != "" || o.Keyspace != "") {
@@ -77,7 +77,7 @@ func Load(ctx context.Context, o LoadOptions) (*Result, error) {
 	return l.load(ctx)
 }
 
-// loader holds the state of one call of Load.
+// keyspaceLoader holds the state of one call of LoadIntoKeyspace.
 type loader struct {
 	verifier
 	opts     LoadOptions
@@ -184,7 +184,7 @@ func (l *loader) sourceKeyspace() string {
 func (l *loader) endpointKeyspace() string {
 	u, err := url.Parse(l.opts.Members.Endpoints[0])
 	if err != nil {
-		return "" // unreachable: Members.validate rejects such a URL
+		return "" // unreachable: ClusterConnection.validate rejects such a URL
 	}
 	name, _, _ := strings.Cut(u.Hostname(), ".")
 	return name

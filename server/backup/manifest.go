@@ -20,8 +20,9 @@ import (
 )
 
 const (
-	// The formats of a backup and its manifest. Format 2 is used only if there are non-default keyspaces, and
-	// format 3 only if the backup has an Attempt, so that older versions can restore all other backups.
+	// The format versions of a backup and its manifest. Format 2 is used only if there are non-default
+	// keyspaces, and format 3 only if the backup has an AttemptID, so that older versions can restore all
+	// other backups.
 	firstFormat     = 1
 	keyspacesFormat = 2
 	attemptFormat   = 3
@@ -33,7 +34,7 @@ const (
 	maxManifestBytes = 64 << 10
 )
 
-// Values of Manifest.Compression, Manifest.Encryption and Manifest.Verified.
+// Values of Manifest.Compression, Manifest.Encryption and Manifest.VerificationMethod.
 const (
 	CompressionZstd     = codec.Zstd
 	CompressionNone     = codec.None
@@ -58,8 +59,8 @@ type Manifest struct {
 	CompactRevision int64  `json:"compactRevision"`
 	RaftIndex       uint64 `json:"raftIndex"`
 	RaftTerm        uint64 `json:"raftTerm"`
-	// Keys is the number of keys at Revision, and Hash is the result of HashKV at Revision. Both are 0 if a
-	// compaction happened before the member could compute them.
+	// KeyCount is the number of keys at Revision, and KVHash is the result of HashKV at Revision. Both are 0
+	// if a compaction happened before the member could compute them.
 	Keys int64  `json:"keys"`
 	Hash uint32 `json:"hash"`
 	// SnapshotBytes is the size of the database including its trailing SHA-256. StoredBytes is the size after
@@ -78,7 +79,7 @@ type Manifest struct {
 	// Attempt is a random ID that is appended to the object names if an earlier process had started the same
 	// backup. A delayed request from that process then cannot overwrite this backup's objects.
 	Attempt string `json:"attempt,omitempty"`
-	// Sum is the SHA-256 of the encoded manifest, computed with Sum empty.
+	// ManifestSHA256 is the SHA-256 of the encoded manifest, computed with this field empty.
 	Sum string `json:"sum"`
 }
 
@@ -105,8 +106,8 @@ func (m *Manifest) snapshotObject() object {
 	return object{m.objectName(snapshotFile), m.SnapshotBytes, m.StoredBytes, m.SnapshotSHA256, m.StoredSHA256}
 }
 
-// keyspacesObject returns the object that holds the non-default keyspaces. It exists only if Keyspaces.Count
-// is not 0.
+// keyspacesObject returns the object that holds the non-default keyspaces. It exists only if
+// KeyspacesTar.KeyspaceCount is not 0.
 func (m *Manifest) keyspacesObject() object {
 	k := &m.Keyspaces
 	return object{m.objectName(keyspacesFile), k.ArchiveBytes, k.StoredBytes, k.ArchiveSHA256, k.StoredSHA256}
@@ -152,7 +153,7 @@ func (m *Manifest) minFormat() int {
 	return firstFormat
 }
 
-// encode computes Sum and returns the serialized manifest.
+// encode computes ManifestSHA256 and returns the serialized manifest.
 func (m *Manifest) encode() ([]byte, error) {
 	m.Sum = ""
 	b, err := json.MarshalIndent(m, "", "  ")

@@ -28,7 +28,7 @@ const lockPrefix = "taking-"
 // on an unresponsive node. The later process writes its own ID into the lock. The earlier process rereads the
 // lock before each object becomes visible, and aborts. One of its requests may still arrive much later, so
 // the later process uses different object names. The later process also deletes the earlier one's objects,
-// because they could fill the destination. The lock proves which files those are; see ownership.
+// because they could fill the destination. The lock lists which files those are; see fileOwnership.
 //
 // If a retention policy prevents overwriting the earlier lock, the later process continues under that lock
 // and deletes nothing. Both processes may then finish, and the backup is that of one of them.
@@ -148,8 +148,8 @@ func (t *backupWriter) checkBeforePublish(ctx context.Context) error {
 	return nil
 }
 
-// writeReceipt records the checksum of an object without an attempt ID, before the object becomes visible;
-// see ownership.
+// writeChecksumFile records the SHA-256 of an object whose name has no attempt ID, before the object becomes
+// visible. A later cleanup uses it to tell the object from a user's file of the same name; see fileOwnership.
 func (t *backupWriter) writeReceipt(ctx context.Context, object, sha256 string) error {
 	receipt := path.Join(t.opts.Name, receiptPrefix+sha256)
 	if t.manifest.Attempt != "" || slices.Contains(t.receipts, receipt) {
@@ -159,7 +159,7 @@ func (t *backupWriter) writeReceipt(ctx context.Context, object, sha256 string) 
 	return t.dest.Put(ctx, receipt, strings.NewReader(t.lockContent), maxManifestBytes)
 }
 
-// guardedReader calls check when r reaches EOF, and returns the error of check instead of EOF. The
+// eofCheckingReader calls checkAtEOF when r reaches EOF, and returns that call's error instead of EOF. The
 // destination then discards the upload.
 type guardedReader struct {
 	r     io.Reader
@@ -176,8 +176,8 @@ func (g *guardedReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// releaseNameLock deletes the name lock, unless the lock is still needed to prove ownership of files left by
-// an earlier process.
+// releaseNameLock deletes the name lock, unless a later deletion still needs the lock to identify files left
+// by an earlier process.
 func (t *backupWriter) releaseNameLock(ctx context.Context) error {
 	if t.lockName == "" {
 		return nil

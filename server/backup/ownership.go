@@ -14,10 +14,11 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// ownership is the proof of which files in a backup's directory were written by MetaStore. The directory may
-// also contain a user's files, which are often called snapshot.db too.
+// fileOwnership records which files in a backup's directory were written by MetaStore, and so may be deleted.
+// The directory may also contain a user's files, which are often called snapshot.db too.
 //
-// The proof comes from the manifest and from markers: name locks and commit markers. A marker is a text file:
+// The information comes from the manifest and from marker files, which are the name locks and commit markers.
+// A marker file is text:
 //
 //	CLUSTER ID     or "deleted ID"; ID is random and identifies the process
 //	snapshot.db.zst
@@ -28,20 +29,22 @@ import (
 //
 // A reservation covers incomplete uploads but not a complete object, because a user may store a file with
 // that name after a failed backup. Before such an object becomes visible, its attempt therefore writes a
-// receipt: a file named checksum-SHA256. A deletion knows the sizes from the manifest, and adds NAME=SIZE
-// lines to its marker instead.
+// checksum file named checksum-SHA256. A deletion knows the sizes from the manifest, and adds NAME=SIZE lines
+// to its marker file instead.
 type ownership struct {
-	// hasProof reports that the directory contains a manifest or a marker. Otherwise MetaStore owns none of
-	// its files.
+	// hasManifestOrMarker is true if the directory contains a manifest, a name lock or a commit marker.
+	// Otherwise MetaStore owns none of its files.
 	hasProof bool
-	// reserved holds the names without an attempt ID that the manifest or a marker lists.
+	// reservedNames holds the file names without an attempt ID that the manifest, a name lock or a commit
+	// marker lists.
 	reserved []string
-	// proven holds the complete objects without an attempt ID that MetaStore is known to have written; see
-	// prove.
+	// confirmedObjectNames lists the complete objects without an attempt ID that MetaStore is known to have
+	// written; see confirmReservedObjects.
 	proven []string
 }
 
-// receiptPrefix sorts before all object names, so that deleteObjects deletes receipts last.
+// checksumFilePrefix sorts before all object names, so that deleteMatchingObjects, which works in reverse
+// order, deletes checksum files last.
 const receiptPrefix = "checksum-"
 
 var (
@@ -55,14 +58,15 @@ var (
 	partPattern = regexp.MustCompile(regexp.QuoteMeta(destination.PartInfix) + `[0-9]{5,}$`)
 )
 
-// legacyReserved lists the names that a marker from an older version reserves implicitly. Such a marker
-// consists of the first line only.
+// legacyReservedNames lists the file names that a name lock or commit marker from an older version reserves
+// implicitly. Those versions wrote only the first line of such a file.
 var legacyReserved = []string{
 	snapshotFile, snapshotFile + ".zst", snapshotFile + ".age", snapshotFile + ".zst.age",
 	keyspacesFile, keyspacesFile + ".zst", keyspacesFile + ".age", keyspacesFile + ".zst.age", commitMarkerFile,
 }
 
-// readOwnership reads the markers among a backup's files. It also returns the names of the name locks.
+// readFileOwnership reads the name locks and commit markers among a backup's files. It also returns the file
+// names of the name locks.
 func readOwnership(ctx context.Context, s destination.Store, name string, files []string) (own ownership, locks []string, err error) {
 	for _, file := range files {
 		isLock := lockPattern.MatchString(file)
@@ -80,7 +84,7 @@ func readOwnership(ctx context.Context, s destination.Store, name string, files 
 	return own, locks, nil
 }
 
-// readMarker returns the content of a marker, or "" if the marker does not exist.
+// readMarkerFile returns the content of a name lock or commit marker, or "" if the file does not exist.
 func readMarker(ctx context.Context, s destination.Store, name string) (string, error) {
 	r, _, err := s.Open(ctx, name)
 	if failure.ReasonOf(err) == failure.NotFound {
@@ -96,7 +100,8 @@ func readMarker(ctx context.Context, s destination.Store, name string) (string, 
 	return string(b), nil
 }
 
-// addMarker adds the names that a marker reserves. It returns false if content is not a valid marker.
+// addNamesFromMarkerFile adds the file names that a name lock or commit marker reserves. It returns false if
+// content is malformed.
 func (o *ownership) addMarker(content string) bool {
 	first, names, hasNames := strings.Cut(content, "\n")
 	if !markerPattern.MatchString(first) {
@@ -110,7 +115,7 @@ func (o *ownership) addMarker(content string) bool {
 	return true
 }
 
-// reserve sets hasProof and adds the base names of the given paths to the reserved names.
+// reserveNames sets hasManifestOrMarker and adds the base names of the given paths to reservedNames.
 func (o *ownership) reserve(names ...string) {
 	o.hasProof = true
 	for _, name := range names {
@@ -120,7 +125,8 @@ func (o *ownership) reserve(names ...string) {
 	}
 }
 
-// prove adds to o.proven the reserved files that match a recorded size or a receipt.
+// confirmReservedObjects adds to confirmedObjectNames the files with a reserved name whose size or SHA-256
+// matches what MetaStore recorded for them.
 func (o *ownership) prove(ctx context.Context, s destination.Store, name string, files []string) error {
 	for _, file := range files {
 		if _, ok := o.attemptOf(file); ok || !slices.Contains(o.reserved, file) {
@@ -151,13 +157,13 @@ func (o *ownership) prove(ctx context.Context, s destination.Store, name string,
 
 func sizeEntry(name string, sizeBytes int64) string { return fmt.Sprintf("%s=%d", name, sizeBytes) }
 
-// marker returns the content of a new marker that carries over the reserved names.
+// buildMarkerContent returns the content of a new name lock or commit marker that carries over reservedNames.
 func (o *ownership) marker(owner, id string) string {
 	return owner + " " + id + "\n" + strings.Join(o.reserved, "\n") + "\n"
 }
 
-// attemptOf returns the ID of the attempt that wrote a complete or partial file. ok is false for a name lock,
-// the manifest, and any file that MetaStore did not provably write.
+// attemptIDForFile returns the ID of the backup attempt that wrote a complete or partial file. ok is false
+// for a name lock, the manifest, and any file that may belong to the user.
 func (o *ownership) attemptOf(file string) (attempt string, ok bool) {
 	complete := partPattern.ReplaceAllString(file, "")
 	m := objectPattern.FindStringSubmatch(complete)
@@ -170,8 +176,8 @@ func (o *ownership) attemptOf(file string) (attempt string, ok bool) {
 	return m[1], m[1] != "" || slices.Contains(o.proven, file)
 }
 
-// owns reports whether MetaStore provably wrote a file. It returns false for a complete name lock or
-// manifest, which the caller deletes last.
+// ownsFile reports whether a file is known to have been written by MetaStore. It returns false for a complete
+// name lock or manifest, which the caller deletes last.
 func (o *ownership) owns(file string) bool {
 	if complete := partPattern.ReplaceAllString(file, ""); complete != file && (complete == manifestFile || lockPattern.MatchString(complete)) {
 		return o.hasProof

@@ -25,12 +25,13 @@ type RestoreOptions struct {
 	Name  string
 	From  destination.Location
 	Codec Codec
-	// EtcdSnapshot means that Name is a raw snapshot file from etcd or MetaStore, without a manifest.
+	// IsEtcdSnapshot means that BackupName is a raw snapshot file from etcd or MetaStore, without a manifest.
 	EtcdSnapshot bool
-	// ClusterID, if not empty, is the hexadecimal ID of the cluster that the backup must belong to.
+	// ExpectedClusterID, if not empty, is the hexadecimal ID of the cluster that the backup must belong to.
 	ClusterID string
-	// Until, if set, means that Name is a change archive, and selects the recovery point. Keyspace is the
-	// keyspace that Until.Revision refers to; empty means the default keyspace.
+	// RecoveryTarget, if set, means that BackupName is a change archive, and selects the recovery point.
+	// TargetRevisionKeyspace is the keyspace that RecoveryTarget.Revision refers to; empty means the default
+	// keyspace.
 	Until    pitr.Target
 	Keyspace string
 	// Member is the configuration of the restored member, including its initial cluster, storage engine and
@@ -41,9 +42,9 @@ type RestoreOptions struct {
 	BumpRevision uint64
 	// MaxLevel caps the feature level of the restored cluster; see storage.RestoreOptions.
 	MaxLevel state.Level
-	// Once is a caller-chosen restore ID that makes the restore idempotent and lets it replace an existing
-	// data directory. Repeating a completed restore with the same ID does nothing, and fails if the arguments
-	// differ or the source was replaced.
+	// RestoreID is a caller-chosen ID (--once) that makes the restore idempotent and lets it replace an
+	// existing data directory. Repeating a completed restore with the same ID does nothing, and fails if the
+	// arguments differ or the source was replaced.
 	Once   string
 	Logger *slog.Logger
 }

@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/server/store/etcdsnap"
 )
 
-// snapshotHeader is the gRPC header in which a MetaStore member sends the metadata of a snapshot.
+// snapshotMetadataHeader is the gRPC header in which a MetaStore member sends the metadata of a snapshot.
 const snapshotHeader = "metastore-snapshot"
 
 // snapshotStream reads a snapshot while a member sends it, so that a backup needs no local disk space unless
@@ -29,7 +29,8 @@ type snapshotStream struct {
 	receive chunkReceiver
 	// unread is the unconsumed part of the last chunk.
 	unread []byte
-	// remainingBytes is the number of database bytes not yet received. sum hashes the bytes received so far.
+	// remainingBytes is the number of database bytes not yet received. hasher hashes the bytes received so
+	// far.
 	remainingBytes int64
 	sum            hash.Hash
 	// trailerSum is the checksum that the member sends after the database.

@@ -27,11 +27,11 @@ type TakeOptions struct {
 	Codec   Codec
 	// Verify is VerifiedChecksum, VerifiedRestoreTest or empty.
 	Verify string
-	// Scratch is the directory for temporary files. It defaults to the system's temporary directory. A
+	// ScratchDir is the directory for temporary files. It defaults to the system's temporary directory. A
 	// restore test needs twice the snapshot size there. The backup itself needs the snapshot size only if the
-	// member does not send snapshotHeader, which is the case for etcd.
+	// member does not send snapshotMetadataHeader, which is the case for etcd.
 	Scratch string
-	// ClusterID, if not empty, is the hexadecimal ID that the cluster must have.
+	// ExpectedClusterID, if not empty, is the hexadecimal ID that the cluster must have.
 	ClusterID string
 	Logger    *slog.Logger
 }
@@ -41,7 +41,7 @@ type TakeOptions struct {
 const maxCompactionRetries = 2
 
 // Take takes a backup. If a backup with the same name exists, Take fails with AlreadyExists. It then also
-// returns that backup's manifest, unless the backup belongs to a cluster other than ClusterID.
+// returns that backup's manifest, unless the backup belongs to a cluster other than ExpectedClusterID.
 func Take(ctx context.Context, o TakeOptions) (*Manifest, error) {
 	t, err := newBackupWriter(o)
 	if err != nil {
@@ -109,8 +109,8 @@ type backupWriter struct {
 	// lockName is the object name of the name lock, or empty before the lock is acquired. lockContent is what
 	// this process writes to the lock. previousLockContent is what an earlier process wrote, or empty.
 	lockName, lockContent, previousLockContent string
-	// published lists the objects without an attempt ID that this process may have made visible. receipts
-	// lists their receipts.
+	// publishedObjectNames lists the objects without an attempt ID that this process may have made visible.
+	// checksumFileNames lists the files that record their SHA-256; see writeChecksumFile.
 	published, receipts []string
 	// uploadStarted is set once the destination may contain an incomplete backup.
 	uploadStarted bool
@@ -354,7 +354,7 @@ func (t *backupWriter) upload(ctx context.Context, file string, r io.Reader, max
 	return object{name, plain.bytes, stored.bytes, plain.hex(), stored.hex()}, nil
 }
 
-// verify reads the uploaded backup back, if TakeOptions.Verify requests it.
+// verifyUploadedBackup reads the uploaded backup back, if TakeOptions.VerificationMethod requests it.
 func (t *backupWriter) verify(ctx context.Context) error {
 	if t.opts.Verify == "" {
 		return nil

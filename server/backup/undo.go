@@ -15,10 +15,10 @@ import (
 	"metastore.io/metastore/server/tools/check"
 )
 
-// Undo reverts the restore with the given ID. It moves the previous data directory back, if there was one,
-// and deletes the restored directory. If clients may have written to the restored directory, it is kept as
-// DIR.written-ID, and notice reports its size and how to delete it. Files that a user added to the restored
-// directory are also kept. Undo is idempotent.
+// UndoRestore reverts the restore with the given ID. It moves the previous data directory back, if there was
+// one, and deletes the restored directory. If clients may have written to the restored directory, it is kept
+// as DIR.written-ID, and notice reports its size and how to delete it. Files that a user added to the
+// restored directory are also kept. UndoRestore is idempotent.
 func Undo(dir, restoreID string) (notice string, err error) {
 	s, err := newDirSwapForID(dir, restoreID)
 	if err != nil {
@@ -33,9 +33,10 @@ func Undo(dir, restoreID string) (notice string, err error) {
 	return s.describeForeignFiles(), nil
 }
 
-// Finish deletes the data directory that the restore with the given ID replaced, after which Undo is no
-// longer possible. After an Undo, Finish instead deletes the restored directory if it was kept. Files that a
-// user added to the deleted directory are kept, and notice reports where. Finish is idempotent.
+// FinishRestore deletes the data directory that the restore with the given ID replaced, after which
+// UndoRestore is no longer possible. After UndoRestore, it instead deletes the restored directory if that was
+// kept. Files that a user added to the deleted directory are kept, and notice reports where. FinishRestore is
+// idempotent.
 func Finish(dir, restoreID string) (notice string, err error) {
 	s, err := newDirSwapForID(dir, restoreID)
 	if err != nil {

@@ -24,26 +24,27 @@ type VerifyOptions struct {
 	Name  string
 	From  destination.Location
 	Codec Codec
-	// EtcdSnapshot means that Name is a raw snapshot file from etcd or MetaStore, without a manifest. It gets
-	// the same checks as in a restore.
+	// IsEtcdSnapshot means that BackupName is a raw snapshot file from etcd or MetaStore, without a manifest.
+	// It gets the same checks as in a restore.
 	EtcdSnapshot bool
-	// Until, Keyspace and OnlyKeyspace apply to VerifyArchive. The first two have the same meaning as in
-	// RestoreOptions. OnlyKeyspace restricts the check to that keyspace.
+	// These fields apply to VerifyArchive. RecoveryTarget selects the recovery point, and TargetKeyspace is
+	// the keyspace that its revision refers to; empty means the default keyspace. OnlyTargetKeyspace
+	// restricts the check to that keyspace.
 	Until        pitr.Target
 	Keyspace     string
 	OnlyKeyspace bool
 	// RestoreTest restores the backup, starts a temporary member on it, and compares the member's contents
 	// with the manifest.
 	RestoreTest bool
-	// Scratch is the directory for temporary files. It defaults to the system's temporary directory. It is
-	// used for a restore test, for Until, and for a raw snapshot file in a bucket.
+	// ScratchDir is the directory for temporary files. It defaults to the system's temporary directory. It is
+	// used for a restore test, for a RecoveryTarget, and for a raw snapshot file in a bucket.
 	Scratch   string
 	ClusterID string
 	Logger    *slog.Logger
 }
 
-// Verify reads a whole backup and checks it against its manifest. In the returned manifest, Verified names
-// the method that was used.
+// Verify reads a whole backup and checks it against its manifest. In the returned manifest,
+// VerificationMethod names the method that was used.
 func Verify(ctx context.Context, o VerifyOptions) (*Manifest, error) {
 	if err := errors.Join(checkSourceName(o.Name), checkClusterID(o.ClusterID)); err != nil {
 		return nil, err
@@ -213,8 +214,8 @@ func (v *verifier) summarizeRestored(ctx context.Context, file string, others []
 	return got, failure.Errorf(failure.RestoreTestFailed, "restore test: %w", err)
 }
 
-// compare returns an error if the restored contents differ from the manifest. If the manifest has no hash,
-// compare fills in the hash and key count of the restored member.
+// compareWithManifest returns an error if the restored contents differ from the manifest. If the manifest has
+// no hash, it fills in the hash and key count of the restored member.
 func (v *verifier) compare(got contentSummary) error {
 	m := v.manifest
 	if m.Hash == 0 && m.Keys == 0 {

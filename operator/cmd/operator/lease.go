@@ -21,17 +21,17 @@ import (
 // need different Leases.
 const sharedLease = "metastore-operator.metastore.io"
 
-// dedicatedLease is the lock of an operator that has its own Lease. The previous release may still be running
-// and hold the shared Lease, so this lock is not acquired until no other pod of the same Deployment holds
-// that Lease. The two releases therefore never lead at the same time.
+// dedicatedLeaseLock is the leader election lock of an operator that has its own Lease. The previous release
+// may still be running and hold the default Lease, so this lock is not acquired until no other pod of the
+// same Deployment holds that Lease. The two releases therefore never lead at the same time.
 type dedicatedLease struct {
 	resourcelock.Interface
 	shared coordinationv1client.LeaseInterface
 	now    func() time.Time
 }
 
-// newLease returns the leader election lock. It returns nil for the shared Lease, whose lock the manager
-// creates.
+// newLeaderElectionLock returns the leader election lock. It returns nil for the default Lease, whose lock
+// the manager creates.
 func newLease(config *rest.Config, o options) (resourcelock.Interface, error) {
 	if !o.leaderElect || o.lease == sharedLease {
 		return nil, nil

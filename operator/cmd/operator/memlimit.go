@@ -15,6 +15,7 @@ const goMemoryShare = 0.85
 //
 // The downward API could pass the limit too, but only all of it, which leaves no headroom.
 func limitMemory(containerLimit memlimit.Provider, log *slog.Logger) {
-	// Set logs the result. The operator also works where the limit cannot be read.
+	// memlimit.Set logs its own result. An error is ignored, because the operator also works where the limit
+	// cannot be read.
 	_, _ = memlimit.Set(memlimit.WithProvider(containerLimit), memlimit.WithRatio(goMemoryShare), memlimit.WithLogger(log))
 }

@@ -18,10 +18,10 @@ import (
 // Version is the version that fake members report.
 const Version = "1.4.0"
 
-// Fake is an in-memory cluster that enforces etcd's membership rules: member IDs are never reused, every
-// change needs a quorum, and learners must catch up before they are promoted. Tests control its processes
-// with Start, Stop and Wipe, and inject errors with Fail. An endpoint is identified by the first label of its
-// host, which is the pod's name.
+// FakeCluster is an in-memory cluster that enforces etcd's membership rules: member IDs are never reused,
+// every change needs a quorum, and learners must catch up before they are promoted. Tests control its
+// processes with StartServer, StopServer and WipeVolume, and inject errors with SetErrorHook. An endpoint is
+// identified by the first label of its host, which is the pod's name.
 type Fake struct {
 	mu        sync.Mutex
 	clusterID uint64
@@ -40,7 +40,8 @@ type Fake struct {
 	applied map[member.ID]uint64
 	// recoveryIDs maps each volume to the last recovery ID that it was started with.
 	recoveryIDs map[string]string
-	// tokens maps each volume to its cluster token, and preRestore to the data that a restore has replaced.
+	// clusterTokenByVolume holds the cluster token that each volume is marked with, and
+	// preRestoreStateByVolume the data that a restore has replaced.
 	tokens     map[string]string
 	preRestore map[string]*preRestoreState
 	lagging    map[string]bool
@@ -57,7 +58,7 @@ type Fake struct {
 
 var _ member.Client = (*Fake)(nil)
 
-// ExitCode is the exit code of a fake server, or Running.
+// ExitCode is the exit code of a fake server, or StillRunning.
 type ExitCode int
 
 // The server exit codes that the fake can return.

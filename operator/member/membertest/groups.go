@@ -73,7 +73,7 @@ func (f *Fake) leaderOf(group uint32) member.ID {
 	return all[(first+int(group)-member.FirstGroup)%len(all)]
 }
 
-// Load implements member.Groups.
+// FetchLoad implements member.RaftGroupAdmin.
 func (f *Fake) Load(_ context.Context, endpoints map[member.ID]string) (member.Load, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -90,7 +90,7 @@ func (f *Fake) Load(_ context.Context, endpoints map[member.ID]string) (member.L
 	return out, nil
 }
 
-// AddGroup implements member.Groups.
+// AddGroup implements member.RaftGroupAdmin.
 func (f *Fake) AddGroup(context.Context, []string) (uint32, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -102,7 +102,7 @@ func (f *Fake) AddGroup(context.Context, []string) (uint32, error) {
 	return uint32(f.groups.additional + 1), nil
 }
 
-// MoveKeyspace implements member.Groups.
+// MoveKeyspace implements member.RaftGroupAdmin.
 func (f *Fake) MoveKeyspace(_ context.Context, _ []string, name string, to uint32) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

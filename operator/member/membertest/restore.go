@@ -12,8 +12,8 @@ type preRestoreState struct {
 	users     authState
 }
 
-// Restore simulates a restore to a volume, which then holds the only member of a new cluster with this
-// revision and token. The previous content is kept for Undo. No member may be running.
+// RestoreVolume simulates a restore to a volume, which then holds the only member of a new cluster with this
+// revision and token. The previous content is kept for UndoRestore. No member may be running.
 func (f *Fake) Restore(volume, pod, peerURL, token string, revision uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -31,7 +31,7 @@ func (f *Fake) Restore(volume, pod, peerURL, token string, revision uint64) {
 	f.disks[volume], f.tokens[volume], f.committed = m.ID, token, revision
 }
 
-// Undo rolls back Restore.
+// UndoRestore rolls back RestoreVolume.
 func (f *Fake) Undo(volume string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -43,12 +43,12 @@ func (f *Fake) Undo(volume string) {
 	f.clusterID, f.committed, f.members = b.clusterID, b.committed, b.members
 	f.disks[volume], f.tokens[volume] = b.disk, b.token
 	f.auth.enabled, f.auth.password = b.users.enabled, b.users.password
-	if m := f.members[b.disk]; m != nil { // a new cluster had none
+	if m := f.members[b.disk]; m != nil { // before a restore into a new cluster, the volume held no member
 		f.record("undo %s", m.Name)
 	}
 }
 
-// Finish discards the data that Restore has replaced.
+// FinishRestore discards the data that RestoreVolume has replaced.
 func (f *Fake) Finish(volume string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 
 // space holds the members' database sizes and the alarms.
 type space struct {
-	// sizes, used and quotas are in bytes, per member.
+	// These maps hold the sizes that each member reports in its status.
 	sizes, used, quotas map[member.ID]int64
 	alarms              []member.Alarm
 	compacted           bool

@@ -16,7 +16,7 @@ func (f *Fake) SetUpgradeFinished(finished bool) {
 	f.upgradeUnfinished = !finished
 }
 
-// FeatureLevels implements member.Upgrades.
+// FeatureLevels implements member.UpgradeAdmin.
 func (f *Fake) FeatureLevels(context.Context, []string) (member.FeatureLevels, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -27,7 +27,7 @@ func (f *Fake) FeatureLevels(context.Context, []string) (member.FeatureLevels, e
 	return levels, nil
 }
 
-// FinishUpgrade implements member.Upgrades.
+// FinishUpgrade implements member.UpgradeAdmin.
 func (f *Fake) FinishUpgrade(context.Context, []string) (uint32, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -47,8 +47,9 @@ type bucket struct {
 	name, prefix string
 	sse          encrypt.ServerSide // nil selects the bucket's default encryption
 	transport    *s3Transport
-	// candidates holds one client per possible region, in the order in which Check tries them. active is the
-	// first one that succeeded; until Check has run, it is the last candidate.
+	// regionClients holds one client per possible region, in the order in which CheckAccess tries them.
+	// activeClient is the first one that succeeded; until CheckAccess has run, it is the last of
+	// regionClients.
 	candidates []*regionClient
 	active     atomic.Pointer[regionClient]
 }
@@ -88,7 +89,7 @@ func (b *bucket) rootPrefix() string {
 
 func (b *bucket) LocalPath(string) (string, bool) { return "", false }
 
-// Check implements Store. It also selects the region; see S3.regions.
+// CheckAccess implements Store. It also selects the region; see S3Options.candidateRegions.
 func (b *bucket) Check(ctx context.Context, _ bool) error {
 	var errs error
 	for _, c := range b.candidates {

@@ -184,7 +184,7 @@ func (f *directory) List(ctx context.Context, dir, after string, visit func(name
 }
 
 // AbortUploads implements Store. There is nothing to abort, because interrupted uploads are ordinary files
-// that Files returns.
+// that ListBackupFiles returns.
 func (f *directory) AbortUploads(context.Context, string, func(string) bool) error { return nil }
 
 func (f *directory) ListBackups(ctx context.Context, dir string, visit func(name string) error) error {

@@ -22,9 +22,9 @@ const (
 // Store is a destination for backups and change archives. Object names are slash-separated paths. All methods
 // are safe for concurrent use, and all errors carry a failure.Reason.
 type Store interface {
-	// Check returns an error if the destination does not exist. If write is true, it also checks that the
-	// destination is writable, as far as possible without writing. Check must be called first, because a
-	// bucket detects its region and server type here.
+	// CheckAccess returns an error if the destination does not exist. If write is true, it also checks that
+	// the destination is writable, as far as possible without writing. CheckAccess must be called first,
+	// because a bucket detects its region and server type here.
 	Check(ctx context.Context, write bool) error
 	// Put stores the contents of r, which must not exceed maxBytes. The object becomes visible atomically,
 	// and is durable when Put returns nil. An error from r is returned without being attributed to the
@@ -41,8 +41,8 @@ type Store interface {
 	List(ctx context.Context, dir, after string, visit func(name string, isDir bool) error) error
 	// Delete deletes one object. Deleting a missing object is not an error.
 	Delete(ctx context.Context, name string) error
-	// AbortUploads removes the remains of interrupted uploads that Files does not list. It affects only the
-	// objects of the named backup for which match returns true.
+	// AbortUploads removes the remains of interrupted uploads that ListBackupFiles does not return. It
+	// affects only the objects of the named backup for which match returns true.
 	AbortUploads(ctx context.Context, name string, match func(file string) bool) error
 	// ListBackups calls visit, in name order, for each backup under dir that has a manifest. dir need not
 	// exist; an empty dir means the whole destination.
@@ -52,7 +52,7 @@ type Store interface {
 	String() string
 }
 
-// ListFiles implements Store.Files on top of Store.List.
+// ListFiles implements Store.ListBackupFiles on top of Store.List.
 func ListFiles(ctx context.Context, s Store, dir string) (files []string, err error) {
 	err = s.List(ctx, dir, "", func(name string, isDir bool) error {
 		if !isDir {
@@ -74,7 +74,8 @@ type Location struct {
 	S3  S3
 }
 
-// Open validates the location and returns its Store. It does not access the destination; see Store.Check.
+// Open validates the location and returns its Store. It does not access the destination; see
+// Store.CheckAccess.
 func (l Location) Open() (Store, error) {
 	if l.URL == "" {
 		return nil, failure.Errorf(failure.InvalidArgument, "no destination specified: use a directory or s3://BUCKET/PREFIX")

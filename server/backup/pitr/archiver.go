@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// MinFlushInterval and MaxFlushInterval bound Config.FlushInterval. With a longer interval, the archive
-	// could lag by 30 seconds.
+	// MinFlushInterval and MaxFlushInterval bound ArchiverConfig.FlushInterval. With a longer interval, the
+	// newest recovery point could be 30 seconds or more behind the cluster.
 	MinFlushInterval, MaxFlushInterval = time.Second, 20 * time.Second
 	// maxPollInterval is the longest time between two recovery points. retryDelay is the delay after a
 	// failure.
@@ -50,14 +50,15 @@ type Source interface {
 
 // Config configures an Archiver.
 type Config struct {
-	// Archive is where the changes are written. The archiver needs no identities.
+	// Archive is where the changes are written. The archiver never decrypts, so it needs no age identities.
 	Archive Archive
 	Source  Source
-	// Compression is codec.Zstd or codec.None. Segments are encrypted if there are Recipients.
+	// Compression is codec.CompressionZstd or codec.CompressionNone. Segments are encrypted if there are
+	// AgeRecipients.
 	Compression string
 	Recipients  []age.Recipient
-	// FlushInterval is the time between two segments, Retention the length of the recovery window, and
-	// BaseInterval the time between two base snapshots.
+	// FlushInterval is the time between two segment uploads, Retention the length of the recovery window, and
+	// BaseSnapshotInterval the time between two base snapshots.
 	FlushInterval, Retention, BaseInterval time.Duration
 	Logger                                 *slog.Logger
 }
@@ -66,12 +67,13 @@ type Config struct {
 // segment.
 type progress struct {
 	ClusterID uint64 `json:"clusterID,string"`
-	// HistoryStart is when the archiver last detected that the cluster was restored, or zero if it never did.
-	// DataSince is ChangesResponse.DataSince of the member that was read last.
+	// RestoreDetectedAt is when the archiver last detected that the cluster was restored, or zero if it never
+	// did. DataCreatedUnixMillis is when the cluster first started after it was created or restored, as the
+	// member that was read last reports it.
 	HistoryStart time.Time `json:"historyBegan,omitzero"`
 	DataSince    int64     `json:"dataSince,omitempty"`
-	// ArchivedMillis is the total time that the archive has covered since its creation. It is monotonic, and
-	// excludes outages of the archiver and clock jumps.
+	// TotalCoveredMillis is the total length of the time ranges for which the archive has had recovery points
+	// since its creation. It never decreases, and excludes outages of the archiver and clock jumps.
 	ArchivedMillis int64 `json:"archivedMillis"`
 	// GenerationStart is when the latest base snapshot started. BaseBytes is the size of the records from
 	// then until the base snapshot was complete, or 0 while it is incomplete. GenerationBytes is the size of
@@ -79,8 +81,8 @@ type progress struct {
 	GenerationStart time.Time `json:"roundBegan"`
 	BaseBytes       int64     `json:"copyBytes"`
 	GenerationBytes int64     `json:"roundBytes"`
-	// Until is the time of the newest recovery point, and Revision the default keyspace's revision at that
-	// point.
+	// NewestPointTime is the time of the newest recovery point, and NewestPointRevision the default
+	// keyspace's revision at that point.
 	Until    time.Time `json:"until,omitzero"`
 	Revision int64     `json:"revision"`
 	Gaps     int64     `json:"gaps"`
@@ -101,10 +103,11 @@ type Archiver struct {
 
 	cursor changefeed.Cursor
 	progress
-	// open describes the segment being built, and records holds its buffered records.
+	// openSegment describes the segment being built, and bufferedRecords holds its records.
 	open    segment
 	records []byte
-	// changed is the set of keyspaces, by origin, that appear in the buffered records.
+	// changedKeyspaceOriginalIDs is the set of keyspaces that appear in bufferedRecords. A keyspace is
+	// identified by the ID that it was created with, which never changes.
 	changed map[uint32]bool
 	// pack collects the segments that were uploaded since the last pack.
 	pack pack
@@ -113,8 +116,8 @@ type Archiver struct {
 	// lastRecordAt is the time of the last record. flushAt is when the open segment must be flushed.
 	lastRecordAt, flushAt time.Time
 	rate                  pollRate
-	// pruneNow wakes the pruning goroutine. replaced sends it the segments that a pack has replaced, for
-	// deletion.
+	// pruneRequestCh wakes the pruning goroutine. replacedSegmentsCh sends it the segments that a pack has
+	// replaced, for deletion.
 	pruneNow chan struct{}
 	replaced chan []segment
 

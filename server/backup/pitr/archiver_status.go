@@ -13,8 +13,9 @@ import (
 
 // ArchiverStatus reports the progress of an Archiver. It is served as JSON at /status.
 type ArchiverStatus struct {
-	// From and Until delimit the recovery window: the oldest recovery point that is known to exist, and the
-	// newest one. Revision is the default keyspace's revision at Until.
+	// OldestPointTime and NewestPointTime delimit the recovery window: they are the times of the oldest
+	// recovery point that is known to exist, and of the newest one. NewestPointRevision is the default
+	// keyspace's revision at the newest point.
 	From     time.Time `json:"from,omitzero"`
 	Until    time.Time `json:"until,omitzero"`
 	Revision int64     `json:"revision"`
@@ -23,7 +24,7 @@ type ArchiverStatus struct {
 	// BaseComplete is false while a keyspace's first base snapshot, or the base snapshot after a gap, is in
 	// progress.
 	BaseComplete bool `json:"whole"`
-	// Reason and Message describe the current failure, if any.
+	// FailureReason and FailureMessage describe the current failure, if any.
 	Reason  failure.Reason `json:"reason,omitempty"`
 	Message string         `json:"message,omitempty"`
 }

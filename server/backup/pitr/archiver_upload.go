@@ -31,7 +31,7 @@ const (
 
 // pack accumulates the recent segments until they are rewritten as a single object.
 type pack struct {
-	// segment describes the accumulated segments as a whole. It is the zero value if the pack is empty.
+	// segmentInfo describes the accumulated segments as a whole. It is the zero value if the pack is empty.
 	segment
 	encoded [][]byte
 	bytes   int
@@ -208,8 +208,8 @@ func (a *Archiver) header() *segmentHeader {
 	return h
 }
 
-// recipientsFingerprint returns the value of segmentHeader.Recipients: a short hash of the age recipients, or
-// empty without encryption.
+// recipientsFingerprint returns the value of segmentHeader.RecipientsFingerprint: a short hash of the age
+// recipients, or empty without encryption.
 func (a *Archiver) recipientsFingerprint() string {
 	if len(a.config.Recipients) == 0 {
 		return ""

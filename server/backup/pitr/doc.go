@@ -14,8 +14,8 @@
 //
 // # Reading
 //
-// A Query selects a recovery Point by time, by revision, or as the latest point. The search uses the object
-// names to pick a generation, and checkpoints to skip most of it. A revision can occur more than once if the
-// cluster was restored; such a query fails and lists the choices. Archive.Replay then applies the
+// A RecoveryQuery selects a RecoveryPoint by time, by revision, or as the latest point. The search uses the
+// object names to pick a generation, and checkpoints to skip most of it. A revision can occur more than once
+// if the cluster was restored; such a query fails and lists the choices. Archive.Replay then applies the
 // generation's records up to the point.
 package pitr

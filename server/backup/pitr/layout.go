@@ -36,12 +36,13 @@ const (
 	nameTimeFormat = "20060102T150405.000Z"
 )
 
-// segment is the parsed name of an object. It describes either a single segment, or all segments of a pack as
-// if they were one.
+// segmentInfo is the parsed name of an archive object. It describes either a single segment, or all segments
+// of a pack as if they were one.
 type segment struct {
 	// dir is the object's directory, relative to the archive.
 	dir string
-	// first and last are the times of the first and last record.
+	// firstRecordAt and lastRecordAt are the times at which the archiver received the first and the last
+	// record.
 	first, last time.Time
 	// parent is the ID of the preceding segment, or zero if there is none. A pack has the ID of its last
 	// segment.
@@ -101,8 +102,9 @@ func parseSegment(file string) (s segment, ok bool) {
 	return s, errors.Join(errs[:]...) == nil && s.id != 0 && s.fileName() == file
 }
 
-// generationDir is the name of a generation's directory. The name starts with progress.ArchivedMillis at the
-// generation's first segment, so names sort by age even if the wall clock has jumped.
+// generationDir is the name of a generation's directory. The name starts with
+// archiverProgress.TotalCoveredMillis at the generation's first segment, so names sort by age even if the
+// wall clock has jumped.
 type generationDir string
 
 // archivedDigits is the width of the numeric prefix of a generationDir.
@@ -123,7 +125,7 @@ func (d generationDir) sortKey() string {
 }
 
 func (d generationDir) archivedMillis() int64 {
-	millis, _ := strconv.ParseInt(d.sortKey(), 10, 64) // valid has verified that the key is numeric
+	millis, _ := strconv.ParseInt(d.sortKey(), 10, 64) // isValid has verified that the key is numeric
 	return millis
 }
 

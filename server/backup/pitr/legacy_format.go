@@ -25,7 +25,7 @@ type legacySummary struct {
 	newest segment
 	// hasFuture reports whether any segment has a time in the future.
 	hasFuture bool
-	// fence is the newest fence, or the zero value.
+	// newestFenceSegment is the newest object with legacyReaderFenceID, or the zero value.
 	fence segment
 	// baseBoundaries lists the segments that start or complete a base snapshot, oldest first.
 	baseBoundaries []segment
@@ -76,7 +76,8 @@ func (f legacySummary) eachBase(fn func(start, completedAt time.Time)) {
 	}
 }
 
-// writeFence writes a fence after the newest format 1 segment, unless the fence already exists.
+// writeLegacyReaderFence writes an object with legacyReaderFenceID after the newest format 1 segment, unless
+// that object already exists.
 func (a Archive) writeFence(ctx context.Context, f legacySummary) error {
 	if f.newest.id == 0 || f.fence.parent == f.newest.id {
 		return nil

@@ -198,8 +198,8 @@ func listSegments(ctx context.Context, s destination.Store, name string) ([]segm
 	return all, missing
 }
 
-// Objects returns the names of the archive's segments and packs at the destination, oldest first. If the newest
-// generation is missing, Objects returns the remaining names together with an error.
+// ListObjectNames returns the names of the archive's segments and packs at the destination, oldest first. If
+// the newest generation is missing, it returns the remaining names together with an error.
 func (a Archive) Objects(ctx context.Context) (names []string, err error) {
 	all, err := listSegments(ctx, a.Store, a.Name)
 	for _, s := range all {

@@ -25,9 +25,9 @@ type Target struct {
 // IsSet reports whether a target was specified.
 func (u Target) IsSet() bool { return u != Target{} }
 
-// Point is the recovery point that a Target resolved to. It includes all writes acknowledged until shortly
-// before Time, and none made after Time. If the target had a revision, Keyspace instead includes exactly the
-// changes up to that revision.
+// RecoveryPoint is the point in a change archive that a RecoveryTarget resolved to. It includes all writes
+// acknowledged until shortly before Time, and none made after Time. If the target had a revision, Keyspace
+// instead includes exactly the changes up to that revision.
 type Point struct {
 	Time     time.Time `json:"time"`
 	Keyspace string    `json:"keyspace"`
@@ -74,7 +74,8 @@ func NewQuery(target Target, name string, onlyKeyspace bool) Query {
 func (g Query) PreferOwnKeyspace() Query {
 	named := g.selectKeyspace
 	g.selectKeyspace = func(c *changefeed.Cursor) *changefeed.Keyspace {
-		// The changes of a cluster can have a single keyspace for a time. That one is not the tenant's.
+		// An archive of a whole cluster may also contain only one keyspace for a time, which must not be
+		// mistaken for the tenant's.
 		if own := c.Get(0); own != nil && own.Position.Id != uint32(state.DefaultKeyspace) {
 			return own
 		}
@@ -122,8 +123,8 @@ func (a Archive) find(ctx context.Context, g Query) (*match, error) {
 
 // timeSearch is the result of searching one generation for a target time.
 type timeSearch struct {
-	// before and after are the nearest points on each side of the target, or nil. reached reports that before
-	// satisfies the query.
+	// pointBefore and pointAfter are the nearest recovery points on each side of the target time, or nil.
+	// targetReached reports that pointBefore satisfies the query.
 	before, after *match
 	reached       bool
 	// startsLater reports that the generation has no point at or before the target time.

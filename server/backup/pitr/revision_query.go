@@ -54,7 +54,8 @@ func (a Archive) findRevision(ctx context.Context, all []segment, g Query) (*mat
 	return chosen.point, a.checkEnd(all, chosen.generation, g)
 }
 
-// matches returns, for each history, the last run that contains the target revision, oldest first.
+// rangesContainingRevision returns, for each revision history, the last range that contains the target
+// revision, oldest first.
 func (g Query) matches(runs []*revisionRun) (matches []*revisionRun) {
 	runs = slices.DeleteFunc(slices.Clone(runs), func(u *revisionRun) bool { return u.point == nil || u.point.Revision != g.Revision })
 	slices.SortStableFunc(runs, func(a, b *revisionRun) int {
@@ -69,15 +70,16 @@ func (g Query) matches(runs []*revisionRun) (matches []*revisionRun) {
 	return matches
 }
 
-// continues reports whether rev denotes the same state in u as in an earlier run. This is the case if both
-// runs belong to the same history, and either overlap or the keyspace stayed at rev between them.
+// sharesRevisionWith reports whether rev denotes the same state in u as in an earlier range. This is the case
+// if both ranges belong to the same revision history, and either overlap or the keyspace stayed at rev
+// between them.
 func (u *revisionRun) continues(earlier *revisionRun, rev int64) bool {
 	previous, current := earlier.last, u.first
 	stayed := previous.Revision == rev && current.Revision == rev && !u.rewound && (previous.Sum == current.Sum || previous.Sum == 0 || current.Sum == 0)
 	return u.history == earlier.history && (stayed || !u.since.After(earlier.until))
 }
 
-// selectingFlag returns the --until flag that selects this run's point, for error messages.
+// formatUntilFlag returns the --until flag that selects this range's recovery point, for error messages.
 func (u *revisionRun) selectingFlag() string {
 	return fmt.Sprintf("--until=%s (cluster %x)", u.point.Time.Format(TimeFormat), u.clusterID)
 }
@@ -125,7 +127,7 @@ func (a Archive) revisionUnreachableError(ctx context.Context, runs []*revisionR
 		return a.unreachableError(g, before)
 	}
 	after := above.next
-	if after == nil { // the search stopped before the run's first point
+	if after == nil { // the search stopped before the range's first recovery point
 		s := &revisionScan{scan: scan{Query: g, generation: above.generation}, stopAtNext: true, startIndex: above.startIndex}
 		if err := a.scan(ctx, &s.scan, s.startIndex, len(s.generation.segments), s.onCheckpoint, s.onRecord); err != nil {
 			return err

@@ -13,32 +13,34 @@ import (
 // starts a new history.
 type history struct {
 	clusterID uint64
-	// startMillis is progress.HistoryStart in Unix milliseconds.
+	// restoreDetectedUnixMillis is archiverProgress.RestoreDetectedAt in Unix milliseconds.
 	startMillis int64
 	origin      uint32
 }
 
-// revisionRun describes a gap-free run of changes to the queried keyspace, as observed by a scan.
+// revisionRange describes a gap-free sequence of changes to the queried keyspace, as observed by a scan.
 type revisionRun struct {
 	history
 	generation *generation
-	// since is the time at which the run starts, and first is the keyspace's position at that time.
-	// startIndex is the index of the object at which the scan started.
+	// startTime is when the range starts, and startPosition is the keyspace's change feed position at that
+	// time. scanStartObjectIndex is the index of the object at which the scan started.
 	since      time.Time
 	first      *metastorepb.ChangesPosition
 	startIndex int
-	// startsBeforeScan reports that the run began before the scanned range. rewound reports that the revision
-	// decreased at the start of the run.
+	// startsBeforeScan reports that the range began before the scanned objects. revisionDecreasedAtStart
+	// reports that the range starts at a lower revision than the keyspace had before.
 	startsBeforeScan, rewound bool
-	// until and last are the time and position at which the run passed the target revision, or ended.
+	// endTime and endPosition are the time and change feed position at which the range passed the target
+	// revision, or ended.
 	until time.Time
 	last  *metastorepb.ChangesPosition
-	// seenRevision is the newest revision seen in the run.
+	// newestSeenRevision is the newest revision that the scan has seen in the range.
 	seenRevision int64
-	// point is the last recovery point at or before the target, or nil. Its revision advances with later
-	// changes, up to the target revision. If point is nil, next is the first recovery point after the target.
+	// pointBeforeTarget is the last recovery point at or before the target, or nil. Its revision advances
+	// with later changes, up to the target revision. If it is nil, pointAfterTarget is the first recovery
+	// point after the target.
 	point, next *match
-	// archivedMillis is progress.ArchivedMillis at point. It is 0 in format 1.
+	// coveredMillisAtPoint is archiverProgress.TotalCoveredMillis at pointBeforeTarget. It is 0 in format 1.
 	archivedMillis int64
 }
 
@@ -46,7 +48,7 @@ type revisionRun struct {
 type revisionScan struct {
 	scan
 	runs []*revisionRun
-	// current is the last element of runs, or nil while the keyspace does not exist.
+	// currentRange is the last element of ranges, or nil while the keyspace does not exist.
 	current *revisionRun
 	// monotonicFrom, if not zero, is the time from which the revision cannot decrease within the scanned
 	// range. After that time, the scan stops as soon as it passes the target. If stopAtNext is set, the scan
@@ -56,8 +58,8 @@ type revisionScan struct {
 	startIndex    int
 }
 
-// searchRevision returns the runs of a generation that are relevant to the query. It reads few objects,
-// because it uses binary search in ranges where the revision cannot decrease.
+// searchGenerationByRevision returns the revision ranges of a generation that are relevant to the query. It
+// reads few objects, because it uses binary search wherever the revision cannot decrease.
 func (a Archive) searchRevision(ctx context.Context, r *generation, g Query) (runs []*revisionRun, err error) {
 	starts := r.scanStarts()
 	for len(starts) > 1 && g.isAfterTarget(r.segments[starts[len(starts)-1]].first) {
@@ -120,7 +122,7 @@ func (a Archive) bisect(ctx context.Context, r *generation, g Query, starts []in
 // isAfterTarget reports whether the query has a target time and at is later than that time.
 func (g Query) isAfterTarget(at time.Time) bool { return !g.Time.IsZero() && at.After(g.Time) }
 
-// onCheckpoint begins a run at the checkpoint where the scan starts.
+// onCheckpoint begins a revision range at the checkpoint where the scan starts.
 func (s *revisionScan) onCheckpoint() error {
 	if k := s.selectKeyspace(&s.cursor); k != nil {
 		since := s.generation.segments[0].first
@@ -142,7 +144,7 @@ func (s *revisionScan) beginRun(at time.Time, k *changefeed.Keyspace) {
 	s.runs = append(s.runs, s.current)
 }
 
-// onRecord updates the runs with the next response.
+// onRecord updates the revision ranges with the next change feed response.
 func (s *revisionScan) onRecord(at time.Time, r *metastorepb.ChangesResponse) error {
 	k, late := s.selectKeyspace(&s.cursor), s.isAfterTarget(at)
 	begins := func(c *metastorepb.KeyspaceChanges) bool {

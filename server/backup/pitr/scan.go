@@ -74,7 +74,8 @@ func (s *scan) seek(object int, checkpoint *metastorepb.ChangesResponse) error {
 	return nil
 }
 
-// retryFromEarlier calls try with i, and with ever smaller numbers down to 0 for as long as try asks for that.
+// retryFromEarlierIndex calls try with index i. For as long as try returns again, it calls try with smaller
+// indexes, down to 0.
 func retryFromEarlier(i int, try func(i int) (again bool, err error)) error {
 	for step := 1; ; i, step = max(i-step, 0), 2*step {
 		if again, err := try(i); err != nil || !again || i == 0 {

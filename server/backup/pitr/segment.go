@@ -56,8 +56,9 @@ type segmentHeader struct {
 	Encryption  string `json:"encryption"`
 	// Recipients is a fingerprint of the age recipients, used to detect a key rotation.
 	Recipients string `json:"recipients,omitempty"`
-	// Positions are the change feed positions at the end of the segment. If Delta is set, only keyspaces that
-	// changed during the segment are listed, and Deleted holds the origins of the deleted ones.
+	// KeyspacePositions are the change feed positions at the end of the segment. If ListsOnlyChangedKeyspaces
+	// is set, keyspaces that did not change during the segment are omitted, and DeletedKeyspaceIDs holds the
+	// original IDs of the deleted ones.
 	Positions []position `json:"positions,omitempty"`
 	Delta     bool       `json:"delta,omitempty"`
 	Deleted   []uint32   `json:"deleted,omitempty"`
@@ -109,7 +110,7 @@ func appendRecord(records []byte, at time.Time, r *metastorepb.ChangesResponse) 
 // storedSegment is a segment read from an object whose checksum has been verified.
 type storedSegment struct {
 	segmentHeader
-	// name is the parsed form of File.
+	// info is the parsed form of FileName.
 	name    segment
 	records []byte
 	// encoded is the segment as encodeSegment produced it. It is nil in format 1.

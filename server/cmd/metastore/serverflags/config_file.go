@@ -18,8 +18,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// section is a nested mapping in etcd's config file. flags maps its keys to flag names, and sections holds
-// its subsections.
+// configFileSection is a nested mapping in etcd's config file. Each of its keys is either a flag or a
+// subsection.
 type section struct {
 	flags    map[string]string
 	sections map[string]section

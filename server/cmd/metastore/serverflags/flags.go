@@ -28,7 +28,7 @@ type Flags struct {
 	log        logging.Options
 	cfg        config.Config
 
-	// Raw flag values, which parse converts.
+	// Raw flag values, which parseRawValues converts.
 	listenClient, listenClientHTTP, advertiseClient, listenPeer, advertisePeer, listenMetrics string
 	cors, hostWhitelist, cipherSuites                                                         string
 	clientHosts, clientCNs, peerHosts, peerCNs                                                string
@@ -63,8 +63,8 @@ func (f *Flags) Config(fs *pflag.FlagSet) (config.Config, error) {
 	return f.build(fs)
 }
 
-// Inspect returns the settings that a member with this command line has, given the current environment.
-// Unlike Flags.Config, it opens no log and neither completes nor validates the configuration.
+// ParseWithoutValidation returns the settings that a member with this command line has, given the current
+// environment. Unlike Flags.Config, it opens no log and neither completes nor validates the configuration.
 func Inspect(args []string) (config.Config, error) {
 	var parsed Flags
 	fs := pflag.NewFlagSet("metastore", pflag.ContinueOnError)
