@@ -149,7 +149,7 @@ func (s *session) choosePod(f *advice.Facts, name string) (*corev1.Pod, error) {
 	return &pod, nil
 }
 
-// podPenalty counts the reasons to avoid running a command in a pod. Lower is better.
+// podUnhealthinessScore counts the reasons to avoid running a command in a pod. Lower is better.
 func podPenalty(f *advice.Facts, pod *corev1.Pod) (n int) {
 	status := &f.Cluster.Status
 	isVoter := slices.ContainsFunc(status.Members, func(m v1alpha1.MemberStatus) bool {

@@ -27,8 +27,8 @@ const (
 	operatorNamespace = "metastore-system"
 )
 
-// observe reads a cluster and its related objects. Only the MetaStoreCluster must be readable: the user may
-// lack other permissions, so other failures only print a warning.
+// observeCluster reads a cluster and its related objects. Only the MetaStoreCluster must be readable: the
+// user may lack other permissions, so other failures only print a warning.
 func (s *session) observe(ctx context.Context, name string) (*advice.Facts, error) {
 	c, err := s.findCluster(ctx, name)
 	if err != nil {

@@ -40,8 +40,8 @@ type session struct {
 	kubeconfig clientcmd.ClientConfig
 	// connectionFlags holds the flags that select the Kubernetes cluster and the user.
 	connectionFlags *pflag.FlagSet
-	// connect sets the following fields before a command runs. kubeContext describes the kubeconfig context
-	// and its API server, for messages.
+	// initKubeClient sets the following fields before a command runs. kubeContextDescription names the
+	// kubeconfig context and its API server, for messages.
 	api                    *kubeapi.Client
 	namespace, kubeContext string
 }

@@ -36,7 +36,7 @@ func (s *session) findSource(ctx context.Context, o *restoreFlags, target backup
 	return nil, s.listSources(ctx, target, others)
 }
 
-// checkSourceScope refuses to restore a whole cluster from a backup of a single keyspace.
+// checkRestoreSourceScope refuses to restore a whole cluster from a backup of a single keyspace.
 func checkSourceScope(target backupTarget, spec *v1alpha1.MetaStoreBackupSpec, source string) error {
 	if sourceTarget := targetFromSpec(spec); target.cluster != "" && sourceTarget.keyspace != "" {
 		return fmt.Errorf("%s contains only %s; add --keyspace=%s", source, sourceTarget, sourceTarget.keyspace)

@@ -21,8 +21,9 @@ import (
 
 // A member with an empty data directory may have run before. If it started as a new member, it could vote
 // twice in one term, and writes that it had acknowledged could be lost. So on its first start in a new
-// cluster, the member starts as usual but does not participate in Raft until Admit is called. In the meantime
-// it asks all other members what they know about it, and admission.Decider decides based on their responses.
+// cluster, the member opens its storage and listeners but does not participate in Raft until it is admitted.
+// In the meantime it asks all other members what they know about it, and admission.Decider decides based on
+// their responses.
 //
 // A member that bootstrapped a single-member cluster has nobody to ask. However, members that joined it later
 // keep trying to contact it, so it briefly waits for their requests before it becomes the leader.
@@ -93,9 +94,9 @@ func (n *Node) checkEarlyPeers(ctx context.Context) {
 	}
 }
 
-// checkPeerKnown stops this member if a request from an unknown peer proves that it has lost its data. While
-// a member that bootstrapped a single-member cluster is the only member, it knows every member that ever
-// existed, because none can join without it. An unknown peer therefore means that this member has
+// stopIfPeerUnknown stops this member if a request from an unknown peer shows that it has lost its data.
+// While a member that bootstrapped a single-member cluster is the only member, it knows every member that
+// ever existed, because none can join without it. An unknown peer therefore means that this member has
 // bootstrapped the cluster a second time.
 func (n *Node) checkPeerKnown(id uint64) {
 	var dataLossErr error
@@ -105,7 +106,7 @@ func (n *Node) checkPeerKnown(id uint64) {
 			return nil // the peer may have been removed after its request was accepted
 		}
 		if !marker.Ready {
-			n.host.Fail(discovery.DataLostError(n.cfg, marker.MemberID)) // must precede markReady's check of host.Err
+			n.host.Fail(discovery.DataLostError(n.cfg, marker.MemberID)) // must precede the check for a driver error in markDataDirInitialized
 			return nil
 		}
 		marker.UnknownPeerID = strconv.FormatUint(id, 16)
@@ -157,7 +158,7 @@ func (n *Node) waitForPeerRequests(ctx context.Context) {
 	}
 }
 
-// markReady records in the marker that the first start has completed.
+// markDataDirInitialized records in the data directory's MARKER file that the first start has completed.
 func (n *Node) markReady(noVoteTerm uint64) error {
 	return n.dir.UpdateMarker(func(m *datadir.Marker) error {
 		if err := n.host.Err(); err != nil {

@@ -42,7 +42,7 @@ func (n *Node) recover(ctx context.Context, dialer peer.Dialer) error {
 		return err
 	}
 	n.machine = n.storage.FirstMachine()
-	m = n.dir.Marker()                                               // firstStart or storage.Recover may have changed the marker
+	m = n.dir.Marker()                                               // initializeDataDir or the storage recovery may have changed the MARKER file
 	if ready && (m.Starts == 0 || shouldForceNewCluster(n.cfg, m)) { // the first start after a restore, or a forced new cluster
 		m.SinceMillis = time.Now().UnixMilli()
 	}
@@ -72,8 +72,8 @@ func (n *Node) recover(ctx context.Context, dialer peer.Dialer) error {
 	return n.dir.WriteMarker(m)
 }
 
-// firstStart writes the initial state. The marker's Ready flag is set last, so that an interrupted first
-// start is redone from scratch.
+// initializeDataDir writes the initial state. The directory is marked as initialized last, so that an
+// interrupted first start is redone from scratch.
 func (n *Node) firstStart(ctx context.Context, dialer peer.Dialer) error {
 	d := n.dir
 	if d.HasMarker() {
@@ -100,7 +100,8 @@ func (n *Node) firstStart(ctx context.Context, dialer peer.Dialer) error {
 		return err
 	}
 	if id.Members != nil {
-		// The marker's Ready flag is set once this member is admitted to Raft; see admitSelf.
+		// The data directory is marked as initialized once this member is admitted to Raft; see
+		// joinRaftWhenSafe.
 		n.newIdentity = &id
 		return n.storage.Bootstrap(id)
 	}

@@ -9,12 +9,11 @@ import (
 
 // Content summarizes a running member's copy of a keyspace at one revision.
 type Content struct {
-	// Hash is the result of HashKV at the revision. It depends on CompactRevision, the latest compacted
+	// KVHash is the result of HashKV at the revision. It depends on CompactRevision, the latest compacted
 	// revision, which is negative if the keyspace was never compacted.
 	Hash            uint32
 	CompactRevision int64
-	// Keys is the number of keys.
-	Keys int64
+	Keys            int64
 }
 
 // Content summarizes the default keyspace at rev, bypassing authorization. It fails if rev is compacted or in
@@ -22,7 +21,7 @@ type Content struct {
 // Stop.
 func (n *Node) Content(rev int64) (Content, error) { return contentAt(n.host.Machine().Keyspace, rev) }
 
-// KeyspaceContent is like Content, for the named keyspace.
+// SummarizeKeyspace is like SummarizeDefaultKeyspace, for the named keyspace.
 func (n *Node) KeyspaceContent(name string, rev int64) (Content, error) {
 	k := n.groups.Find(name)
 	if k == nil || !k.Ready() {

@@ -10,7 +10,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// backend exposes the first group's host to the RPC server.
+// rpcBackend exposes the first Raft group's driver to the RPC server.
 type backend struct {
 	*driver.Driver
 	groups *driver.Groups

@@ -45,7 +45,8 @@ func (n *Node) addMissingGroups(ctx context.Context) error {
 		return err
 	}
 	for n.missingGroups() > 0 {
-		// The command carries the group ID, so that two consecutive leaders cannot add one group too many.
+		// The command carries the new group's ID, so if a new leader repeats the proposal, no extra group is
+		// added.
 		id := state.FirstGroup + 1
 		if all := n.host.Machine().Groups(); len(all) > 0 {
 			id = all[len(all)-1].ID + 1

@@ -17,7 +17,8 @@ import (
 // default keyspace. The first group's engine therefore reports the combined size of all groups.
 type groupEngine struct {
 	engine.Engine
-	// additionalGroups returns the hosts of the other groups. It is nil except in the first group's engine.
+	// listAdditionalGroups returns the drivers of the other Raft groups. It is nil except in the first
+	// group's engine.
 	additionalGroups func() []*driver.Driver
 	// rowBytes is the argument of the latest call to Size.
 	rowBytes atomic.Int64
@@ -81,7 +82,7 @@ type groupSize struct {
 	host     *driver.Driver
 }
 
-// additionalGroups returns the hosts of all groups except the first.
+// additionalGroupDrivers returns the drivers of all Raft groups except the first.
 func (n *Node) additionalGroups() []*driver.Driver {
 	if n.groups == nil || len(n.groups.All()) == 0 {
 		return nil // the groups have not been opened yet

@@ -12,7 +12,7 @@ import (
 // peerHandler dispatches peer requests to the group that they address.
 type peerHandler struct {
 	*driver.Groups
-	*driver.Driver // the first group's host, which holds the membership
+	*driver.Driver // the first group's driver, which holds the membership
 	node           *Node
 }
 
@@ -35,7 +35,7 @@ func (p peerHandler) LearnURLs(id uint64, urls []string) {
 	p.Driver.LearnURLs(id, urls)
 }
 
-// openGroup opens the local replica of an existing group and starts its host.
+// openGroup opens the local replica of an existing Raft group and starts its driver.
 func (n *Node) openGroup(i state.GroupInfo) (*driver.Driver, error) {
 	g, err := n.storage.OpenGroup(i)
 	if err != nil {

@@ -9,14 +9,14 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// A new cluster starts at the newest feature level that all its founding members support. That
-// level cannot be part of the bootstrap state: every founder writes the same state on its own,
-// before it knows the others' versions. So the cluster is bootstrapped at the first level, and is
-// raised through the Raft log once all founders have started (invariant 10).
+// A new cluster starts at the newest feature level that all its initial members support. That level cannot be
+// part of the bootstrap state: every initial member writes the same state on its own, before it knows the
+// others' versions. So the cluster is bootstrapped at the first level, and is raised through the Raft log
+// once all initial members have started (invariant 10).
 //
-// Nothing in the replicated state tells a new cluster from an empty one that was upgraded, which
-// must be able to roll back. So each founder records in its marker what it supported at bootstrap,
-// and only these records count; see datadir.Marker.InitialLevel.
+// Nothing in the replicated state distinguishes a new cluster from an empty one that was upgraded, which must
+// be able to roll back. So each initial member records in its MARKER file the level that it supported at
+// bootstrap, and only these records are used; see datadir.MemberMetadata.InitialLevel.
 
 const (
 	// initialLevelInterval is the time between two attempts to reach the initial feature level.
@@ -35,7 +35,8 @@ func (n *Node) settleInitialLevel(ctx context.Context) bool {
 	defer cancel()
 	level, err := n.host.RaiseToInitialLevel(ctx)
 	if err == nil {
-		// Record the result, so that the level does not rise later, when an older founder is removed.
+		// Record the result, so that the level does not rise later, when an initial member with an older
+		// version is removed.
 		err = n.dir.UpdateMarker(func(m *datadir.Marker) error {
 			m.InitialLevel = min(m.InitialLevel, level)
 			return nil
@@ -49,8 +50,8 @@ func (n *Node) settleInitialLevel(ctx context.Context) bool {
 	return true
 }
 
-// allStarted reports whether every member has published its client URLs. Names are no evidence of
-// a start, because a restore sets them.
+// haveAllMembersStarted reports whether every member has published its client URLs. A member's name does not
+// show that it has started, because a restore also sets the names.
 func (n *Node) allStarted() bool {
 	return !slices.ContainsFunc(n.host.Machine().Members(), func(m state.Member) bool { return len(m.ClientURLs) == 0 })
 }

@@ -19,7 +19,7 @@ type keyspaces struct{ *driver.Groups }
 
 func (k keyspaces) BackendFor(s *state.Keyspace) rpc.Backend { return k.Groups.Handle(s) }
 
-// keyspace is a driver's view of one keyspace.
+// keyspaceView is a Raft group driver's view of one keyspace.
 type keyspace interface {
 	corruption.View
 	// Status returns the status of the keyspace's group.
@@ -88,10 +88,10 @@ func (n *Node) runKeyspaceCleanup(ctx context.Context) {
 			lastPurge = time.Now() // another member may have purged the keyspace
 		}
 		if len(deleted) > 0 && n.groups.Copying() {
-			lastPurge = time.Now() // if the copy is aborted, the engine needs time to reclaim its space
+			lastPurge = time.Now() // if the keyspace copy is aborted, the engine needs time to reclaim its space
 		}
 		full := shouldPurgeEarly(n.host.Machine().Size(), n.budgets.QuotaBytes(), n.budgets.CheckFreeSpace(0) != nil, time.Since(lastPurge))
-		full = full && !n.groups.Copying() // copies are aborted first; see runNoSpaceAlarm
+		full = full && !n.groups.Copying() // incoming keyspace copies are aborted before anything is purged; see runQuotaMonitor
 		if _, err := n.groups.PurgeSoftDeleted(ctx, full); err != nil {
 			n.cfg.Logger.Debug("failed to purge a soft-deleted keyspace", "error", err)
 		}

@@ -47,10 +47,10 @@ type Node struct {
 	metrics       *metrics.Metrics
 	dir           *datadir.Dir
 	storage       *storage.Storage
-	machine       *state.Machine // as opened at startup; host has the current state machine
+	machine       *state.Machine // firstGroupDriver has the current state machine
 	hub           *watch.Hub
 	host          *driver.Driver
-	groups        *driver.Groups // the hosts of all groups
+	groups        *driver.Groups // the drivers of all groups
 	groupsChanged chan struct{}
 	// tickStart is when the first group started ticking.
 	tickStart time.Time
@@ -60,7 +60,8 @@ type Node struct {
 	newIdentity *discovery.Identity
 	seenPeers   seenPeers
 
-	// background tracks the goroutines that run until cancel is called: publish and the periodic tasks.
+	// backgroundWG tracks the goroutines that run until cancelBackground is called: publishMemberAttributes
+	// and the periodic tasks.
 	background sync.WaitGroup
 	cancel     context.CancelFunc
 	removed    chan struct{}
@@ -193,7 +194,7 @@ func (n *Node) startHost(ctx context.Context, dialer peer.Dialer) error {
 	return n.runInitialCorruptCheckForGroups(ctx, unresponsive)
 }
 
-// hostConfig returns the configuration for a group's host.
+// newDriverConfig returns the configuration for a Raft group's driver.
 func (n *Node) hostConfig(id state.GroupID, engines *replica.Engines, m *state.Machine, hub *watch.Hub) driver.Config {
 	marker := n.dir.Marker()
 	cluster, member, _ := marker.IDs() // already validated during startup

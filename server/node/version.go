@@ -22,8 +22,8 @@ func (n *Node) reconcileClusterVersion(ctx context.Context) {
 	defer tick.Stop()
 	for n.waitForTick(ctx, tick) {
 		m := n.host.Machine()
-		// The driver has usually prepared the feature level already, but not if the state arrived in a
-		// snapshot.
+		// The driver has usually recorded the feature level in the data directory already, but not if the
+		// state arrived in a snapshot.
 		if err := n.storage.PrepareLevel(m.Level()); err != nil {
 			n.cfg.Logger.Warn("failed to write the data directory's marker", "error", err)
 		}

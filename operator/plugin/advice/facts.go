@@ -19,20 +19,20 @@ import (
 
 // Facts holds the observed state of a cluster and its related objects.
 type Facts struct {
-	Cluster *v1alpha1.MetaStoreCluster
-	// Pods and PVCs are those of the members.
+	Cluster   *v1alpha1.MetaStoreCluster
 	Pods      []corev1.Pod
 	PVCs      []corev1.PersistentVolumeClaim
 	Keyspaces []v1alpha1.MetaStoreKeyspace
 	// LiveKeyspaces is the keyspace state just read from a member. The operator refreshes each
 	// MetaStoreKeyspace only every few minutes.
 	LiveKeyspaces []LiveKeyspace
-	// Backups, Schedules and Restores include only those of the whole cluster, not those of single keyspaces.
+	// Backups, BackupSchedules and Restores include only those of the whole cluster, not those of single
+	// keyspaces.
 	Backups   []v1alpha1.MetaStoreBackup
 	Schedules []v1alpha1.MetaStoreBackupSchedule
 	Restores  []v1alpha1.MetaStoreRestore
-	// Operators are the Deployments that watch the cluster's namespace. OperatorsKnown is set if this list is
-	// complete.
+	// OperatorDeployments are the operators that watch the cluster's namespace. IsOperatorListComplete is
+	// false if the user may not list Deployments in all namespaces.
 	Operators      []appsv1.Deployment
 	OperatorsKnown bool
 	// ForeignMembers holds the IDs of the members that have no pod.
@@ -55,7 +55,7 @@ func (f *Facts) Condition(conditionType string) metav1.Condition {
 	return Condition(f.Cluster.Status.Conditions, conditionType)
 }
 
-// Condition returns the condition of the given type, or the zero value if it is not set.
+// FindCondition returns the condition of the given type, or the zero value if it is not set.
 func Condition(all []metav1.Condition, conditionType string) metav1.Condition {
 	if c := meta.FindStatusCondition(all, conditionType); c != nil {
 		return *c

@@ -27,8 +27,8 @@ type Bundle struct {
 // New creates a Bundle that writes to w.
 func New(w io.Writer) *Bundle { return &Bundle{zip: zip.NewWriter(w)} }
 
-// Add scrubs the store's keys from content and adds it as a file. If readErr is not nil, Add records the
-// error in MissingFile instead.
+// AddFile removes the stored etcd keys from content and adds it as a file. If readErr is not nil, AddFile
+// records the error in the file MissingItemsFileName instead.
 func (b *Bundle) Add(name string, content []byte, readErr error) {
 	if readErr != nil {
 		b.missing = append(b.missing, fmt.Sprintf("%s: %v\n", name, readErr))

@@ -30,8 +30,8 @@ func scrub(text string) string {
 	return doubleQuotedKey.ReplaceAllString(quotedKey.ReplaceAllString(text, "${1}"+removed), "${1}"+removed)
 }
 
-// scrubLines applies scrub to each line of text. If a line ends with a JSON object, the object remains valid
-// JSON.
+// scrubStoreKeysByLine applies scrubStoreKeys to each line of text. If a line ends with a JSON object, the
+// object remains valid JSON.
 func scrubLines(text string) string {
 	var out strings.Builder
 	for line := range strings.Lines(text) {

@@ -16,7 +16,7 @@ import (
 	"k8s.io/streaming/pkg/httpstream"
 )
 
-// maxFetchBytes limits the size of the response that Fetch reads.
+// maxPodResponseBytes limits the size of the response that HTTPGetFromPod reads.
 const maxFetchBytes = 32 << 20
 
 func (c *Client) podRequest(verb string, pod *corev1.Pod, subresource string) *rest.Request {

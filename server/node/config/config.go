@@ -120,18 +120,18 @@ type Security struct {
 	SelfSignedYears              uint
 	CipherSuites                 []string
 	TLSMinVersion, TLSMaxVersion string // "TLS1.2", "TLS1.3" or empty
-	// CORS lists the allowed browser origins, and HostWhitelist lists the host names allowed in non-TLS
-	// requests. "*" or an empty list allows all.
+	// CORSOrigins lists the allowed browser origins, and HostWhitelist lists the host names allowed in
+	// non-TLS requests. "*" or an empty list allows all.
 	CORS, HostWhitelist []string
 }
 
 // Discovery configures how a new cluster finds its members when there is no static list.
 type Discovery struct {
-	// Spec and Token configure discovery through another cluster.
+	// ClientConfig and Token configure discovery through another etcd cluster.
 	Spec  clientv3.ConfigSpec
 	Token string
-	// SRV is the domain whose DNS SRV records list the members, and SRVName is the suffix of the service
-	// name.
+	// SRVDomain is the domain whose DNS SRV records list the members, and SRVServiceSuffix is the suffix of
+	// the service name.
 	SRV, SRVName string
 }
 

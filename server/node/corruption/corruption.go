@@ -1,5 +1,5 @@
 // Package corruption compares the data of a keyspace across members, as etcd does (etcdserver/corrupt.go in
-// v3.7). Package node creates one Check per keyspace and decides when it runs. Checks never block reads or
+// v3.7). Package node creates one Checker per keyspace and decides when it runs. Checks never block reads or
 // writes.
 package corruption
 

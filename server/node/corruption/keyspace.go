@@ -29,7 +29,7 @@ type View interface {
 // every check queries all peers, since they may have recovered.
 type UnresponsivePeers map[uint64]error
 
-// Options configures a Check.
+// Options configures a Checker.
 type Options struct {
 	// Self is the ID of this member.
 	Self  uint64
@@ -42,12 +42,12 @@ type Options struct {
 	Logger         *slog.Logger
 }
 
-// New returns a Check for one keyspace.
+// New returns a Checker for one keyspace.
 func New(o Options) *Check {
 	return &Check{self: o.Self, source: viewHashSource{o.View, o.Peers, o.Unresponsive}, log: o.Logger, minPeerTimeout: requestTimeoutFactor * o.RequestTimeout}
 }
 
-// viewHashSource adapts a View to hashSource.
+// keyspaceHashSource adapts a KeyspaceView to hashSource.
 type viewHashSource struct {
 	View
 	peers        driver.Peers

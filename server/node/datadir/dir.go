@@ -32,7 +32,7 @@ import (
 const (
 	lockFile   = "LOCK"
 	markerFile = "MARKER"
-	// newMarkerFile is the temporary file used to replace the marker atomically.
+	// tempMarkerFileName is the temporary file used to replace the MARKER file atomically.
 	newMarkerFile = markerFile + ".new"
 	logDir        = "log"
 	engineDir     = "engine"
@@ -48,14 +48,15 @@ type Dir struct {
 	path string
 	lock io.Closer
 
-	// mu guards marker, which may change while the member runs.
+	// mu guards metadata, which may change while the member runs.
 	mu sync.Mutex
 	// marker is nil if no member has used the directory yet.
 	marker *Marker
 }
 
-// Open creates the data directory if necessary, locks it and reads its marker. It writes nothing to an etcd
-// data directory, not even a lock file. Use CheckConfig to verify that the directory belongs to this member.
+// Open creates the data directory if necessary, locks it and reads its MARKER file. It writes nothing to an
+// etcd data directory, not even a lock file. Use CheckMatchesConfig to verify that the directory belongs to
+// this member.
 func Open(f disk.FS, dir string) (*Dir, error) {
 	if err := rejectEtcdDir(f, dir); err != nil {
 		return nil, err

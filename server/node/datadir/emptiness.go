@@ -32,7 +32,7 @@ func impliesInUse(name string) bool {
 	return name != lockFile && name != newMarkerFile && !isIgnoredFile(name)
 }
 
-// checkUnused rejects a directory that contains data but no marker.
+// rejectUnrecognizedData rejects a directory that contains data but no MARKER file.
 func (d *Dir) checkUnused() error {
 	names, err := d.fs.List(d.path)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// maxMarkerBytes is an upper bound for the size of a marker file.
+// maxMarkerFileBytes is an upper bound for the size of the MARKER file.
 const maxMarkerBytes = 64 << 10
 
 // Marker is the content of the MARKER file, which identifies the member that owns a data directory.
@@ -27,9 +27,10 @@ type Marker struct {
 	ClusterID string `json:"cluster_id"` // hexadecimal
 	MemberID  string `json:"member_id"`  // hexadecimal
 	Token     string `json:"initial_cluster_token"`
-	// Starts counts this member's starts, and Epoch is a random number chosen per data directory. Together
-	// they form the member's incarnation, which ensures that proposal IDs are never reused, even after the
-	// member has lost its data. Older versions drop Epoch, in which case the next start chooses a new one.
+	// StartCount counts this member's starts, and RandomEpoch is a random number chosen per data directory.
+	// Together they form the member's incarnation, which ensures that proposal IDs are never reused, even
+	// after the member has lost its data. Older versions drop RandomEpoch, in which case the next start
+	// chooses a new one.
 	Starts uint64 `json:"starts"`
 	Epoch  uint32 `json:"epoch,omitempty"`
 	// SinceMillis is the Unix time in milliseconds at which the cluster first started after it was created,
@@ -56,8 +57,9 @@ type Marker struct {
 	// BootstrappedAlone is true if this member bootstrapped a single-member cluster in this directory.
 	BootstrappedAlone bool `json:"alone,omitempty"`
 	// UnknownPeerID is the hexadecimal ID of a member of the same cluster that contacted this member although
-	// this member's state lists only itself. That proves that this member lost its data and bootstrapped
-	// again in this directory. The member then refuses to start here unless it forces a new cluster.
+	// this member's state lists only itself. That can happen only if this member lost its data and
+	// bootstrapped again in this directory. The member then refuses to start here unless it forces a new
+	// cluster.
 	UnknownPeerID string `json:"stranger_id,omitempty"`
 	// NoVoteTerm is the highest term in which this member must not vote; see the admission check in package
 	// node.
@@ -73,12 +75,12 @@ func (m Marker) IDs() (cluster, member uint64, err error) {
 	return cluster, member, errors.Join(err1, err2)
 }
 
-// Incarnation returns a number that is unique to this start of the member; see Starts.
+// Incarnation returns a number that is unique to this start of the member; see StartCount.
 func (m Marker) Incarnation() uint64 { return uint64(m.Epoch)<<32 + m.Starts }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Marker returns the marker, or the zero value if no member has used the directory yet.
+// Metadata returns the content of the MARKER file, or the zero value if no member has used the directory yet.
 func (d *Dir) Marker() Marker {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -88,22 +90,22 @@ func (d *Dir) Marker() Marker {
 	return *d.marker
 }
 
-// HasMarker reports whether the directory has a marker, which means that a member has used it.
+// HasMetadata reports whether the directory has a MARKER file, which means that a member has used it.
 func (d *Dir) HasMarker() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.marker != nil
 }
 
-// WriteMarker atomically replaces the marker.
+// WriteMetadata atomically replaces the MARKER file.
 func (d *Dir) WriteMarker(m Marker) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.write(m)
 }
 
-// UpdateMarker calls change on a copy of the marker and stores the result, unless change returns an error.
-// Updates are serialized.
+// UpdateMetadata calls change on a copy of the metadata and stores the result, unless change returns an
+// error. Updates are serialized.
 func (d *Dir) UpdateMarker(change func(*Marker) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -126,7 +128,7 @@ func (d *Dir) CheckConfig(c *config.Config) error {
 	return nil
 }
 
-// write stores a marker. The caller holds mu.
+// writeMetadataLocked writes the MARKER file. The caller holds mu.
 func (d *Dir) write(m Marker) error {
 	text, err := json.Marshal(m)
 	if err != nil {

@@ -46,7 +46,8 @@ func (d *Dir) checkMemberDir() error {
 	return exit.Errorf(exit.WrongDataDir, "%s %s\nTo keep the previous data instead, run: %s", path.Join(d.path, memberDir), problem, d.keepCommand())
 }
 
-// adviceFor explains how to serve the data that belongs to another directory's placeholder.
+// adviceForCopiedPlaceholder explains how to serve the data of the directory from which member/snap/db was
+// copied.
 func (d *Dir) adviceFor(p *placeholder) string {
 	for _, dir := range []string{p.DataDir, d.asidePath(p.ID)} {
 		origin := &Dir{fs: d.fs, path: dir}
@@ -74,7 +75,8 @@ func (d *Dir) moveAsideCommand(extra ...string) string {
 	return fmt.Sprintf("mkdir -p %s && mkdir %s && mv %s %s", quote(d.path, asideDir), aside, d.dataPaths(extra...), aside)
 }
 
-// keepCommand returns a shell command that writes a placeholder matching the marker.
+// keepDataShellCommand returns a shell command that rewrites member/snap/db to match the MARKER file, so that
+// the member starts with its existing data.
 func (d *Dir) keepCommand() string {
 	var steps []string
 	if _, err := d.fs.List(path.Join(d.path, memberDir)); err == nil {
@@ -97,8 +99,8 @@ func (d *Dir) asidePath(id string) string {
 	return path.Join(dir, asideDir, fmt.Sprintf("%.8s", cmp.Or(id, noPlaceholder)))
 }
 
-// dataPaths returns the shell-quoted paths of the marker, the WAL, the engines and those extra entries that
-// exist.
+// quotedDataPaths returns the shell-quoted paths of the MARKER file, the WAL, the engines and those extra
+// entries that exist.
 func (d *Dir) dataPaths(extra ...string) string {
 	names, _ := d.fs.List(d.path) // the directory was just read
 	var paths []string

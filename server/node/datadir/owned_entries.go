@@ -57,6 +57,6 @@ func IsEmptyOrDataDir(owned, foreign []string) bool {
 	if has(markerFile) || has(logDir) && hasEngine {
 		return true
 	}
-	// Many unrelated directories have a log/ subdirectory, so it proves nothing by itself.
+	// Many unrelated directories have a log/ subdirectory, so it alone does not identify a data directory.
 	return !slices.ContainsFunc(foreign, impliesInUse) && (!has(logDir) || has(lockFile))
 }

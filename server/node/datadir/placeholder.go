@@ -34,13 +34,14 @@ const (
 
 	maxPlaceholderBytes = 16 << 10
 
-	// noPlaceholder is the value of Marker.Placeholder if the data directory has no placeholder.
+	// noPlaceholderID is the value of MemberMetadata.EtcdDBPlaceholderID if the data directory has no
+	// placeholder at member/snap/db.
 	noPlaceholder = "none"
 )
 
 type placeholder struct {
 	ID string `json:"id"`
-	// Previous is the former ID, which the marker still holds until it is rewritten.
+	// PreviousID is the former ID, which the MARKER file still holds until it is rewritten.
 	Previous  string `json:"previous,omitempty"`
 	ClusterID string `json:"cluster_id,omitempty"`
 	MemberID  string `json:"member_id,omitempty"`
@@ -51,9 +52,10 @@ type placeholder struct {
 // errNotPlaceholder means that member/snap/db is some other file, such as an etcd database.
 var errNotPlaceholder = errors.New("the file is not MetaStore's placeholder")
 
-// belongsTo reports whether the placeholder is the one that was last written for a marker.
+// matchesMetadata reports whether this is the placeholder that was last written for the data directory that m
+// describes.
 func (p *placeholder) belongsTo(m Marker) bool {
-	if m.Placeholder == "" { // an earlier release wrote the marker, or the first start was interrupted
+	if m.Placeholder == "" { // an earlier release wrote the MARKER file, or the first start was interrupted
 		return p.ID == "" || p.ClusterID == m.ClusterID && p.MemberID == m.MemberID
 	}
 	return p.ID == m.Placeholder || p.Previous == m.Placeholder

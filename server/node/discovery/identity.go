@@ -21,9 +21,11 @@ type Identity struct {
 	Members []state.Member
 	// Level is the feature level of the cluster that this member joins.
 	Level state.Level
-	// InitialLevel is this member's datadir.Marker.InitialLevel.
+	// InitialLevel is the highest feature level that the cluster may reach without an explicit upgrade; see
+	// datadir.MemberMetadata.
 	InitialLevel state.Level
-	// SinceMillis is datadir.Marker.SinceMillis of the cluster that this member joins.
+	// ClusterStartUnixMillis is when the cluster that this member joins first started; see
+	// datadir.MemberMetadata.
 	SinceMillis int64
 }
 
@@ -87,8 +89,8 @@ func initialPeers(ctx context.Context, c *config.Config) (initial map[string][]s
 	return initial, others, nil
 }
 
-// NewCluster returns this member's identity in a new cluster. Unlike in Identify, the members' names are
-// already set.
+// NewClusterIdentity returns this member's identity in a new cluster. Unlike in DetermineIdentity, the
+// members' names are already set.
 func NewCluster(ctx context.Context, c *config.Config) (Identity, error) {
 	initial, _, err := initialPeers(ctx, c)
 	if err != nil {

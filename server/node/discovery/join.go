@@ -69,7 +69,7 @@ func pollCluster(ctx context.Context, c *config.Config, dialer peer.Dialer, othe
 	}
 }
 
-// FetchPeerURLs returns the members' peer URLs by ID, for a data directory with the given marker. A joining
+// FetchPeerURLs returns the members' peer URLs by ID, for a data directory with the given metadata. A joining
 // member needs them to respond to the leader until it has received the state, which contains them.
 func FetchPeerURLs(ctx context.Context, c *config.Config, dialer peer.Dialer, marker datadir.Marker) (map[uint64][]string, error) {
 	_, others, err := initialPeers(ctx, c)
@@ -91,7 +91,7 @@ func FetchPeerURLs(ctx context.Context, c *config.Config, dialer peer.Dialer, ma
 				return fmt.Errorf("the cluster returned the invalid member ID %q", m.ID)
 			}
 			if m.ID == marker.MemberID && m.Name != "" {
-				return DataLostError(c, m.ID) // the marker exists, but the state is gone
+				return DataLostError(c, m.ID) // the MARKER file exists, but the state is gone
 			}
 			urls[id] = m.PeerURLs
 		}

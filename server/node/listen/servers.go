@@ -38,8 +38,8 @@ type Servers struct {
 	// failed receives the error of the first server that exits unexpectedly.
 	failed chan error
 
-	// grpc serves clients over HTTP/2, and clientHTTP serves them over HTTP/1. http2 replaces grpc on
-	// HTTP-only addresses, and is nil if there are none.
+	// grpcServer serves clients over HTTP/2, and clientHTTPServers serve them over HTTP/1.
+	// httpOnlyHTTP2Server replaces grpcServer on HTTP-only addresses, and is nil if there are none.
 	grpc       *grpcserver.Server
 	http2      *grpcserver.Server
 	gateway    *httpapi.Gateway

@@ -24,8 +24,9 @@ import (
 	"metastore.io/metastore/server/sys/crl"
 )
 
-// TLS holds the server configurations for the client, metrics and peer listeners; each is nil if TLS is not
-// used there. Dialer connects to peers. Certificates and CA bundles are reloaded on every handshake.
+// TLSConfigs holds the server configurations for the client, metrics and peer listeners; each is nil if TLS
+// is not used there. PeerDialer connects to peers. Certificates and CA bundles are reloaded on every
+// handshake.
 type TLS struct {
 	client, metrics, peer *tls.Config
 	Dialer                peer.Dialer

@@ -30,7 +30,7 @@ type Metrics struct {
 	Host     driver.Observer
 	Peers    peer.Observer
 
-	peers *peerMetrics // the same as Peers
+	peers *peerMetrics // the same object as PeerObserver
 }
 
 // New creates the metrics that do not need a running member.

@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/server/raft/peer"
 )
 
-// peerMetrics observes the traffic between this member and its peers. self is this member's ID and must be
-// set before first use.
+// peerMetrics observes the traffic between this member and its peers. localMemberID must be set before first
+// use.
 type peerMetrics struct {
 	self string
 
@@ -87,8 +87,9 @@ func (m *peerMetrics) all() []prometheus.Collector {
 	return append(append(own, m.sends.all()...), m.receives.all()...)
 }
 
-// Peer resolves the metrics that change with every message. The others are resolved on demand, because
-// resolving a metric exports it before anything has happened.
+// Peer returns the observer for one peer. It looks up the label values of the per-message metrics once. The
+// other metrics are looked up on demand, because a lookup exports the time series before anything has
+// happened.
 func (m *peerMetrics) Peer(id uint64) peer.PeerObserver {
 	other := strconv.FormatUint(id, 16)
 	return &peerObserver{

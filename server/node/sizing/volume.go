@@ -43,8 +43,8 @@ const (
 	// compactions need the rest.
 	retentionReserveFraction = 3.0 / 16
 	maxRetentionReserveBytes = maxHeadroomBytes / 2
-	// maxLogBytes is the maximum size to which the WAL may grow for those members. A restart has to read all
-	// of it.
+	// maxRetainedWALBytes is the maximum size to which the WAL may grow to retain entries for members that
+	// are catching up after a snapshot. A restart has to read all of it.
 	maxLogBytes = 8 << 30
 	// maxHeadroomBytes is the maximum space that a volume needs in addition to the data.
 	maxHeadroomBytes = 2 << 30

@@ -14,8 +14,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// MarkReady is a callback for Dir.UpdateMarker. It marks the data directory as ready, after which a member
-// can start from its contents.
+// MarkInitialized is a callback for Dir.UpdateMetadata. It marks the data directory as initialized, after
+// which a member can start from its contents.
 func (s *Storage) MarkReady(m *datadir.Marker) error {
 	if err := s.Dir.RenewPlaceholder(m, s.opts.Config.EtcdSettingsOnly); err != nil {
 		return err
@@ -46,7 +46,7 @@ func (s *Storage) initLog(id state.GroupID, at mvcc.Applied) error {
 	return nil
 }
 
-// Recover verifies that the marker, the WAL and the state machine are consistent with each other, and
+// Recover verifies that the MARKER file, the WAL and the state machine are consistent with each other, and
 // recovers the first group.
 func (s *Storage) Recover() error {
 	m := s.Dir.Marker()
@@ -63,8 +63,8 @@ func (s *Storage) Recover() error {
 	return replica.Recover(s.Log, s.First.machine)
 }
 
-// PrepareLevel records in the marker a feature level that the cluster uses or is about to use. Versions that
-// do not support this level then refuse to open the data directory.
+// RecordFeatureLevel records in the data directory's MARKER file a feature level that the cluster uses or is
+// about to use. Versions that do not support this level then refuse to open the data directory.
 func (s *Storage) PrepareLevel(l state.Level) error {
 	return s.Dir.UpdateMarker(func(m *datadir.Marker) error {
 		if m.Format < int(l) {

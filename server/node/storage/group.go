@@ -13,8 +13,8 @@ import (
 // own engine.
 type Group struct {
 	Engines *replica.Engines
-	// machine is the state machine as it was opened. host has the current one, because installing a snapshot
-	// replaces it.
+	// initialStateMachine is the state machine as it was opened. stateMachineOwner has the current one,
+	// because installing a snapshot replaces it.
 	machine *state.Machine
 	host    Host
 }
@@ -22,7 +22,8 @@ type Group struct {
 // Host runs a Raft group and owns its current state machine.
 type Host interface{ Machine() *state.Machine }
 
-// SetHost transfers ownership of the state machine to h. Call it before the host starts.
+// SetStateMachineOwner transfers ownership of the state machine to h. Call it before the group's Raft driver
+// starts.
 func (g *Group) SetHost(h Host) { g.host = h }
 
 // Machine returns the current state machine, or nil if it has not been opened.

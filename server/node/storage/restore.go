@@ -22,8 +22,8 @@ import (
 type RestoreOptions struct {
 	// File is an etcd or MetaStore snapshot. It may be compressed; see etcdsnap.OpenInput.
 	File string
-	// Check specifies how to verify the file's SHA-256 hash. A file copied from an etcd data directory has no
-	// hash.
+	// HashCheck specifies how to verify the file's SHA-256 hash. A file copied from an etcd data directory
+	// has no hash.
 	Check etcdsnap.HashCheck
 	// BumpRevision increases the revision by this amount and marks all revisions up to the new one as
 	// compacted. Keyspaces created later also start above that revision, because clients may have used their
@@ -31,8 +31,8 @@ type RestoreOptions struct {
 	BumpRevision uint64
 	// Keyspaces are restored in addition to the default one.
 	Keyspaces []RestoredKeyspace
-	// MaxLevel limits the feature level at which the new cluster starts; 0 is no limit. It has no
-	// effect with Keyspaces, which are restored at the newest level.
+	// MaxFeatureLevel limits the feature level at which the new cluster starts; 0 is no limit. It has no
+	// effect with AdditionalKeyspaces, which are restored at the newest level.
 	MaxLevel state.Level
 }
 

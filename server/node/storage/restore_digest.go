@@ -12,7 +12,7 @@ import (
 // keyspaces does not matter.
 type restoreDigest uint64
 
-// add adds a keyspace to the digest. content is the etcdsnap.File.Digest of its snapshot.
+// add adds a keyspace to the digest. content is the etcdsnap.File.CopiedContentDigest of its snapshot.
 func (d *restoreDigest) add(k state.KeyspaceInfo, content uint64) {
 	s := k.Settings
 	sum := sha256.Sum256(fmt.Appendf(nil, "%d %q %d %d %d %d %x %x",

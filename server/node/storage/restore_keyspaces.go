@@ -13,7 +13,7 @@ import (
 // RestoredKeyspace is a keyspace that a restore creates in addition to the default keyspace.
 type RestoredKeyspace struct {
 	Info state.KeyspaceInfo
-	// File is a snapshot of the keyspace. It is verified like RestoreOptions.File.
+	// SnapshotPath is a snapshot of the keyspace. It is verified like RestoreOptions.SnapshotPath.
 	File string
 }
 

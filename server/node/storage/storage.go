@@ -122,7 +122,7 @@ func (s *Storage) opener(id state.GroupID) engine.Opener {
 	return base
 }
 
-// Close closes everything that is open. The hosts must be closed first.
+// Close closes everything that is open. The Raft drivers must be closed first.
 func (s *Storage) Close() error { return errors.Join(s.closeData(), s.Dir.Close()) }
 
 // closeData closes the engines and the WAL, but keeps the data directory locked.

@@ -20,33 +20,36 @@ import (
 // unknownTTLSeconds is the TTL given to a lease that had already expired when its keys were read.
 const unknownTTLSeconds = 60
 
-// Contents replays the responses of Read and keeps the newest row of each key. Its memory does not grow with the
-// number of keys: rows are sorted externally, first by key to drop the superseded ones, and then by revision for a
-// snapshot. Its temporary files take up to about three times the largest size that the live rows had during the
-// replay, regardless of the volume of changes. After an error, only Close may be called.
+// Replayer replays the responses of ReadChanges and keeps the newest row of each key. Its memory does not
+// grow with the number of keys: rows are sorted externally, first by key to drop the superseded ones, and
+// then by revision for a snapshot. Its temporary files take up to about three times the largest size that the
+// live rows had during the replay, regardless of the volume of changes. After an error, only Close may be
+// called.
 type Contents struct {
 	Cursor
 	opts ContentsOptions
-	// generations holds the current generation of each selected keyspace, by origin.
+	// generationByKeyspaceOrigin holds the current generation of each selected keyspace, by the ID that the
+	// keyspace was created with.
 	generations    map[uint32]*generation
 	lastGeneration uint32
 	// byKey holds the rows of all keyspaces, in the format described in record.go.
 	byKey sorter
-	// compacted is the result of the last compaction of byKey. dirty is set if byKey has changed since.
+	// compactedRecords is the result of the last compaction of keySorter.
 	compacted *spool
 	dirty     bool
-	// byRevision holds the rows of the last call to Export.
+	// revisionSorter holds the rows of the last call to ExportKeyspace.
 	byRevision sorter
 }
 
-// ContentsOptions configures what Contents retains.
+// ReplayerOptions configures what a Replayer retains.
 type ContentsOptions struct {
 	// Filter reports whether to retain the keys of a keyspace. If it is nil, all keyspaces are retained.
 	Filter func(origin uint32) bool
 	// Dir is the directory for temporary files, or empty for the system default. Small contents need no
 	// files.
 	Dir string
-	// SizesOnly retains only a hash of each key and the size of its row. Export must not be called.
+	// TrackSizesOnly retains only a hash of each key and the size of its row. ExportKeyspace must not be
+	// called.
 	SizesOnly bool
 }
 
@@ -54,12 +57,12 @@ type ContentsOptions struct {
 // its rows without touching them: the next compaction skips unknown generation IDs.
 type generation struct {
 	id uint32
-	// start is the offset of the generation's records in Contents.compacted. keys and rowBytes are their
-	// count and size.
+	// firstRecordOffset is the offset of the generation's records in Replayer.compactedRecords. keyCount and
+	// totalRowBytes are their count and size.
 	start, keys, rowBytes int64
 }
 
-// NewContents returns an empty Contents. The caller must close it.
+// NewReplayer returns an empty Replayer. The caller must close it.
 func NewContents(o ContentsOptions) *Contents {
 	empty := sorter{dir: o.Dir, bufferBytes: sortBufferBytes}
 	return &Contents{opts: o, generations: map[uint32]*generation{}, byKey: empty, compacted: &spool{}, byRevision: empty}
@@ -114,9 +117,9 @@ func (c *Contents) Size(origin uint32) (keys, rowBytes int64, err error) {
 	return g.keys, g.rowBytes, err
 }
 
-// Export returns a complete keyspace in the form that package etcdsnap writes. It has no history, and only
-// the leases that have keys. Its Rows function can be called repeatedly, until the next call to Export or
-// Close.
+// ExportKeyspace returns a complete keyspace in the form that package etcdsnap writes. It has no history, and
+// only the leases that have keys. Its row iterator can be called repeatedly, until the next call to
+// ExportKeyspace or Close.
 func (c *Contents) Export(origin uint32) (p etcdsnap.KeyspaceData, err error) {
 	k := c.Get(origin)
 	d := k.Description

@@ -11,12 +11,12 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// Cursor tracks the positions in the responses of Read, ignoring their rows. The zero value tracks no
+// Cursor tracks the positions in the responses of ReadChanges, ignoring their rows. The zero value tracks no
 // keyspaces.
 type Cursor struct {
 	ClusterID uint64
 	keyspaces map[uint32]*Keyspace
-	// incomplete is the number of keyspaces that are not Complete.
+	// incompleteKeyspaceCount is the number of keyspaces whose base snapshot has not been fully received.
 	incomplete int
 }
 
@@ -70,8 +70,8 @@ func (c *Cursor) BeginCopy() {
 	}
 }
 
-// Add applies the next response. A response from a different cluster resets the cursor first. Add returns an
-// error if the response does not continue the previous one.
+// ApplyResponse applies the next response. A response from a different cluster resets the cursor first.
+// ApplyResponse returns an error if the response does not continue the previous one.
 func (c *Cursor) Add(r *metastorepb.ChangesResponse) error {
 	if r.ClusterId != c.ClusterID {
 		*c = Cursor{ClusterID: r.ClusterId}
@@ -95,8 +95,8 @@ func (c *Cursor) Add(r *metastorepb.ChangesResponse) error {
 	return nil
 }
 
-// Checkpoint returns a response that brings a new cursor to the positions of this one, with the names of
-// the keyspaces. It returns nil while a name is unknown, as after Resume.
+// CheckpointResponse returns a response that brings a new cursor to the positions of this one, with the names
+// of the keyspaces. It returns nil while a name is unknown, as after ResumeKeyspace.
 func (c *Cursor) Checkpoint() *metastorepb.ChangesResponse {
 	r := &metastorepb.ChangesResponse{ClusterId: c.ClusterID}
 	for _, k := range c.Keyspaces() {
@@ -118,7 +118,8 @@ func Restarts(c *metastorepb.KeyspaceChanges) bool {
 	return c.Beginning != metastorepb.ChangesBeginning_CHANGES_GO_ON
 }
 
-// Keyspaces returns the keyspaces ordered by origin, so the default keyspace comes first.
+// Keyspaces returns the keyspaces ordered by the IDs that they were created with, so the default keyspace
+// comes first.
 func (c *Cursor) Keyspaces() []*Keyspace {
 	all := make([]*Keyspace, 0, len(c.keyspaces))
 	for _, origin := range slices.Sorted(maps.Keys(c.keyspaces)) {
@@ -130,7 +131,7 @@ func (c *Cursor) Keyspaces() []*Keyspace {
 // Len returns the number of keyspaces.
 func (c *Cursor) Len() int { return len(c.keyspaces) }
 
-// Get returns the keyspace with the given origin, or nil.
+// KeyspaceByOrigin returns the keyspace that was created with the given ID, or nil.
 func (c *Cursor) Get(origin uint32) *Keyspace { return c.keyspaces[origin] }
 
 // Find returns the keyspace with the given name, or nil.

@@ -1,18 +1,20 @@
 // Package changefeed reads the changes of keyspaces and reconstructs their contents at any revision.
 //
-// A client polls a member for the changes after its positions, and Read builds each response from the MVCC
-// history. The member therefore stores no per-client state, any member can respond, and it does not matter
-// which Raft group a keyspace is in. The Raft log would also contain leases and users, but it is useful only
-// together with the whole state of a group, so a single keyspace could not be restored from it.
+// A client polls a member for the changes after its positions, and ReadChanges builds each response from the
+// MVCC history. The member therefore stores no per-client state, any member can respond, and it does not
+// matter which Raft group a keyspace is in. The Raft log would also contain leases and users, but it is
+// useful only together with the whole state of a group, so a single keyspace could not be restored from it. A
+// keyspace is identified by its origin: the ID that it was created with, which stays the same across moves
+// and restores.
 //
 // Changes alone are not enough for a restore, so the responses also carry a base snapshot of all keys, one
 // chunk at a time. Each chunk has the keys as of the response's revision, and later changes are applied on
 // top. Once the last chunk has arrived, the client has the exact contents, and the member never has to retain
 // an old state.
 //
-// A Cursor tracks the responses and builds the next request. Contents also retains their rows and produces
-// snapshots. Package rpc calls Read; package backup stores the responses and replays them. This package
-// starts no goroutines and does not read the clock.
+// A Cursor tracks the responses and builds the next request. A Replayer also retains their rows and produces
+// snapshots. Package rpc calls ReadChanges; package backup stores the responses and replays them. This
+// package starts no goroutines and does not read the clock.
 package changefeed
 
 import (

@@ -24,12 +24,12 @@ type Source struct {
 	Origin   state.KeyspaceID
 	Name     string
 	Settings state.KeyspaceSettings
-	// Keyspace is nil if the member does not have the keyspace yet or has just replaced it. Origin may then
-	// be wrong.
+	// Keyspace is nil if the member does not have the keyspace yet or has just replaced it. OriginalID may
+	// then be wrong.
 	Keyspace *state.Keyspace
 }
 
-// ReadOptions configures Read.
+// ReadOptions configures ReadChanges.
 type ReadOptions struct {
 	ClusterID uint64
 	// MaxBytes is the approximate maximum size of a response.
@@ -82,7 +82,8 @@ func Read(sources []Source, r *metastorepb.ChangesRequest, o ReadOptions) (*meta
 			resp.Keyspaces = append(resp.Keyspaces, k.out)
 		}
 	}
-	// A position without a source may belong to a source whose origin is wrong.
+	// A requested position that matches no source may still belong to a source whose OriginalID is wrong
+	// because its Keyspace is nil.
 	if !slices.ContainsFunc(sources, func(s Source) bool { return s.Keyspace == nil }) {
 		resp.Deleted = slices.Sorted(maps.Keys(positions))
 	}
@@ -101,7 +102,7 @@ type keyspaceReader struct {
 	// requested is the position in the request, or nil if the client does not know the keyspace.
 	requested *metastorepb.ChangesPosition
 	out       *metastorepb.KeyspaceChanges
-	// upToDate is true if out reaches the latest revision.
+	// reachedLatestRevision is true if responseChanges reaches the latest revision.
 	upToDate bool
 }
 

@@ -6,14 +6,14 @@ import (
 	"encoding/binary"
 )
 
-// Contents sorts rows as records of this format, which exists only in temporary files:
+// A Replayer sorts rows as records of this format, which exists only in temporary files:
 //
 //	key:   | generation (4 bytes, big-endian) | key |
 //	value: | row length | revision | lease TTL | offset of the key in the row | row without the key |
 //
-// The numbers in the value are uvarints. A tombstone has an empty value. If only sizes are needed, a hash replaces the
-// key and the value ends after the row length, so that verifying an archive needs little disk space and writes no
-// decrypted data.
+// The numbers in the value are uvarints. A tombstone has an empty value. If only sizes are needed, a hash
+// replaces the key and the value ends after the row length, so that verifying an archive needs little disk
+// space and writes no decrypted data.
 const (
 	generationBytes = 4
 	keyHashBytes    = 16

@@ -13,7 +13,7 @@ const (
 	// mergeFanIn runs of one level are merged into one run of the next level. That bounds open files and read
 	// buffers: 8 GiB need three levels, with up to 15 runs each.
 	mergeFanIn = 16
-	// entryBytes is the size of an entry.
+	// recordOffsetsBytes is the size of a recordOffsets.
 	entryBytes = 12
 )
 
@@ -22,17 +22,19 @@ const (
 type sorter struct {
 	dir         string
 	bufferBytes int
-	// buffer holds the keys and values that are not in a run yet, and entries locates them.
+	// recordBuffer holds the keys and values that are not in a run yet, and bufferedRecords locates them.
 	buffer  []byte
 	entries []entry
 	// runs are ordered from oldest to newest.
 	runs []run
 }
 
-// entry locates a record in sorter.buffer: its key is at [key:value], and its value at [value:end].
+// recordOffsets locates a record in externalSorter.recordBuffer: its key is at [keyOffset:valueOffset], and
+// its value at [valueOffset:endOffset].
 type entry struct{ key, value, end uint32 }
 
-// run is a spool with unique keys in ascending order. level counts the merges that produced it.
+// sortedRun is a recordSpool with unique keys in ascending order. mergeLevel counts the merges that produced
+// it.
 type run struct {
 	*spool
 	level int
@@ -63,7 +65,7 @@ func (s *sorter) compact(keep func(key, value []byte, offset int64) bool) (*spoo
 	if err := s.flush(); err != nil {
 		return nil, err
 	}
-	err := s.replaceRuns(0, -1, func(to *spool) error { // no other run has this level, so flush leaves the run alone
+	err := s.replaceRuns(0, -1, func(to *spool) error { // no other run has this level, so flushBufferToRun does not merge this run
 		return merge(s.runs, func(key, value []byte) error {
 			if !keep(key, value, to.sizeBytes) {
 				return nil
@@ -122,7 +124,7 @@ func (s *sorter) writeBuffer(to *spool) error {
 	return nil
 }
 
-// replaceRuns replaces runs[first:] with the run that write produces.
+// replaceRuns replaces sortedRuns[first:] with the run that write produces.
 func (s *sorter) replaceRuns(first, level int, write func(to *spool) error) error {
 	to := &spool{dir: s.dir, bufferBytes: s.bufferBytes / 4}
 	err := write(to)

@@ -22,7 +22,8 @@ type spool struct {
 	dir         string
 	bufferBytes int
 	sizeBytes   int64
-	// buffer holds the records that are not in file. file is nil until buffer first exceeds bufferBytes.
+	// buffer holds the records that are not in tempFile. tempFile is nil until buffer first exceeds
+	// maxBufferBytes.
 	buffer []byte
 	file   *os.File
 	// linked is set if the operating system cannot unlink an open file.
@@ -54,7 +55,7 @@ func (s *spool) flush() (err error) {
 	return nil
 }
 
-// finish must be called after the last add and before the first read.
+// finishWriting must be called after the last appendRecord and before the first newReader.
 func (s *spool) finish() error {
 	if s.file == nil {
 		return nil

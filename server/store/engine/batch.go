@@ -8,7 +8,7 @@ const (
 	OpPut OpKind = 1
 	// OpDelete deletes Key. Deleting a missing key is not an error.
 	OpDelete OpKind = 2
-	// OpDeleteRange deletes the rows in [Key, To). A nil To means unbounded.
+	// OpDeleteRange deletes the rows in [Key, RangeEnd). A nil RangeEnd means unbounded.
 	OpDeleteRange OpKind = 3
 )
 
@@ -24,13 +24,14 @@ type Op struct {
 	To []byte
 }
 
-// opRef is an operation whose bytes are stored in the batch's arena.
+// storedOp is an operation whose bytes are stored in Batch.keyValueBuffer.
 type opRef struct {
 	kind  OpKind
 	space Space
 	// unbounded marks a range without an upper bound.
 	unbounded bool
-	// start is the offset of the key. Value or To follows it, unless the value is shared.
+	// keyOffset is the offset of the key. The value or the range end follows it, unless the operation has a
+	// sharedValue.
 	start, keyLen, restLen int
 	// shared is the value passed to PutShared.
 	shared []byte

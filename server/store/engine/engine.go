@@ -83,13 +83,14 @@ const MaxGetManyBytes = 4 << 20
 // MaxScanStepBytes is how many bytes of rows ScanStep reads before it returns.
 const MaxScanStepBytes = 512 << 10
 
-// Part produces one partition of the rows for Load by calling put for each row in ascending order. put does
-// not retain the key or value. If put returns an error, the Part must return, because another part may have
-// failed. Parts may run concurrently, on goroutines that exit before Load returns.
+// LoadPartition produces one partition of the rows for BulkLoad by calling put for each row in ascending
+// order. put does not retain the key or value. If put returns an error, the function must return, because
+// another partition may have failed. Partitions may run concurrently, on goroutines that exit before BulkLoad
+// returns.
 type Part func(put func(key, value []byte) error) error
 
 // Engine is an open storage engine. Its Reader sees all batches for which Apply has returned. All methods are
-// safe for concurrent use, with two exceptions: each of Apply, Load, Flush and Defragment allows only one
+// safe for concurrent use, with two exceptions: each of Apply, BulkLoad, Flush and Defragment allows only one
 // caller at a time, and nothing else may run during Close.
 type Engine interface {
 	Reader
@@ -99,10 +100,10 @@ type Engine interface {
 	// maxRows rows or MaxScanStepBytes bytes, and returns the key to resume from, or nil at the end. Deleted
 	// rows count if the engine has to skip over them. The slices are valid only during the call to fn.
 	ScanStep(s Space, from, to []byte, maxRows int, fn func(key, value []byte) error) (next []byte, err error)
-	// Load bulk-loads the rows of a space into an empty engine. All keys of a part must be greater than all
-	// keys of the previous part, and keys out of order are an error. The rows are visible when Load returns,
-	// and become durable like a batch. After an error, the engine may hold some of the rows and must not be
-	// used.
+	// BulkLoad loads the rows of a space into an empty engine. All keys of a partition must be greater than
+	// all keys of the previous one, and keys out of order are an error. The rows are visible when BulkLoad
+	// returns, and become durable like a batch. After an error, the engine may hold some of the rows and must
+	// not be used.
 	Load(s Space, parts ...Part) error
 	// Snapshot returns a view of all applied batches. It neither waits for nor blocks writers, and its cost
 	// does not depend on the size of the data.
@@ -116,8 +117,8 @@ type Engine interface {
 	// InMemory reports whether the engine keeps its rows in memory, in which case caching them is pointless.
 	InMemory() bool
 	// Size returns the engine's space usage, cheaply enough to call on every request. rowBytes is the total
-	// length of the keys and values in Revisions. The caller tracks it because an engine that removes deleted
-	// rows lazily cannot.
+	// length of the keys and values in RevisionsSpace. The caller tracks it because an engine that removes
+	// deleted rows lazily cannot.
 	Size(rowBytes int64) Size
 	// Defragment returns unused space to the operating system, without blocking reads or writes. rowBytes is
 	// the same as for Size. The error wraps ErrNoSpace if the volume has too little free space.
@@ -127,7 +128,7 @@ type Engine interface {
 
 // Opener opens engines of one kind.
 type Opener interface {
-	// Name returns the engine's name, as used in flags and in the data directory's marker.
+	// Name returns the engine's name, as used in flags and in the data directory's MARKER file.
 	Name() string
 	// Open opens the engine in dir, or creates an empty engine if dir is empty or missing. The engine
 	// contains all flushed batches and possibly some that directly followed them. Everything that it contains

@@ -5,7 +5,7 @@ import (
 	"math"
 )
 
-// prefixBytes is the length of a Prefix in a key.
+// keyPrefixBytes is the length of a KeyPrefix in a key.
 const prefixBytes = 4
 
 // Prefixes from FirstKeyspace upward belong to keyspaces. Lower prefixes are Raft group IDs, and hold the

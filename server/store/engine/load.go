@@ -8,8 +8,8 @@ import (
 // loadBatchBytes is the batch size of LoadInBatches.
 const loadBatchBytes = 1 << 20
 
-// LoadInBatches implements Engine.Load with ordinary batches. Engines use it if they have no faster method or
-// are not empty.
+// LoadInBatches implements Engine.BulkLoad with ordinary batches. Engines use it if they have no faster
+// method or are not empty.
 func LoadInBatches(e Engine, s Space, parts ...Part) error {
 	b := NewBatch()
 	var last []byte

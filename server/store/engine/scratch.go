@@ -1,17 +1,17 @@
 package engine
 
-// maxScratchBytes limits the memory that a Scratch retains after Reset.
+// maxRetainedScratchBytes limits the memory that a ScratchAllocator retains after Reset.
 const maxScratchBytes = 4 << 20
 
 // Scratch is a reusable allocator for values that the reader does not retain. It is not safe for concurrent
 // use. The zero value is ready to use.
 type Scratch struct {
-	// blocks holds all allocated memory. blocks[:used] have been handed out since the last Reset.
+	// blocks holds all allocated memory. blocks[:usedBlockCount] have been handed out since the last Reset.
 	blocks [][]byte
 	used   int
 }
 
-// Alloc returns n bytes with undefined contents. A nil Scratch allocates new memory.
+// Alloc returns n bytes with undefined contents. A nil ScratchAllocator allocates new memory.
 func (s *Scratch) Alloc(n int) []byte {
 	if s == nil {
 		return make([]byte, n)

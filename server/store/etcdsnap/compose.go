@@ -28,7 +28,7 @@ type KeyspaceData struct {
 	Roles        []*authpb.Role
 }
 
-// CompactRevision returns the compact revision that Compose records, or 0 for none.
+// CompactRevision returns the compact revision that WriteKeyspaceSnapshot records, or 0 for none.
 func (p *KeyspaceData) CompactRevision() int64 {
 	if p.Revision <= 1 { // nothing was ever written
 		return 0
@@ -36,8 +36,8 @@ func (p *KeyspaceData) CompactRevision() int64 {
 	return p.Revision
 }
 
-// Compose writes a snapshot file, followed by its SHA-256 hash. It calls p.Rows once. After an error, the
-// file is incomplete.
+// WriteKeyspaceSnapshot writes a snapshot file, followed by its SHA-256 hash. It calls p.ForEachRow once.
+// After an error, the file is incomplete.
 func Compose(ctx context.Context, path string, p KeyspaceData) error {
 	metadata, err := usersRows(p.AuthEnabled, p.AuthRevision, p.Users, p.Roles)
 	if err != nil {

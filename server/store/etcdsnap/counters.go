@@ -14,7 +14,7 @@ type Counters struct {
 	Leases       int    `json:"leases"`
 }
 
-// Counters reads the file's counters.
+// AuthAndLeaseSummary reads the file's authentication state and counts its leases.
 func (f *File) Counters() (c Counters, err error) {
 	err = f.view(func(tx *bbolt.Tx) error {
 		if b := tx.Bucket(bucketAuth); b != nil {

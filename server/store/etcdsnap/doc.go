@@ -1,6 +1,6 @@
 // Package etcdsnap reads and writes snapshots in etcd's format: the bbolt database that the Snapshot RPC of
 // etcd v3.7 streams and that etcdutl restores. This lets users migrate from etcd to MetaStore and back.
-// Prepare and Stream generate such a file from an immutable view of the state, and Compose writes one from a
+// A Streamer generates such a file from an immutable view of the state, and WriteKeyspaceSnapshot writes one from a
 // KeyspaceData. Open and CopyTo load a file from etcd v3.5 to v3.7, or from this package, into an engine.
 // Both directions keep only one batch of rows in memory, apart from the keys that CopyTo sorts.
 //
@@ -23,7 +23,7 @@
 //	authUsers        name                                          authpb.User
 //	authRoles        name                                          authpb.Role
 //
-// Integers are big endian. The rows of the key bucket are the rows of engine.Revisions without the keyspace's
+// Integers are big endian. The rows of the key bucket are the rows of engine.RevisionsSpace without the keyspace's
 // prefix. A snapshot consists of the database, whose size is a multiple of 512, followed by its 32-byte
 // SHA-256 hash.
 package etcdsnap

@@ -12,11 +12,11 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// exportChunkBytes is the approximate size of the rows that Export passes to put in one call.
+// exportChunkBytes is the approximate size of the rows that ExportRows passes to put in one call.
 const exportChunkBytes = 32 << 10
 
-// Export calls put, in chunks, with everything that CopyTo would copy: the key revisions in order, and the
-// engine.Meta rows for a keyspace with the given prefix. put must not retain its arguments.
+// ExportRows calls put, in chunks, with everything that CopyToEngine would copy: the key revisions in order,
+// and the engine.MetaSpace rows for a keyspace with the given prefix. put must not retain its arguments.
 func (f *File) Export(prefix engine.Prefix, put func(revisions []mvcc.Row, others *engine.Batch) error) error {
 	return f.view(func(tx *bbolt.Tx) error {
 		c := copier{prefix: prefix, batch: engine.NewBatch(), store: func(b *engine.Batch) error { return put(nil, b) }}

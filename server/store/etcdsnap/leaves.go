@@ -43,7 +43,7 @@ type leafReader struct {
 	pages, pageSize uint64
 	// ids lists the leaves that remain to be read.
 	ids []uint64
-	// buffer holds consecutive pages of the file, starting at page first.
+	// buffer holds consecutive pages of the file, starting at firstBufferedPageID.
 	buffer []byte
 	first  uint64
 }
@@ -149,7 +149,7 @@ func (p page) rows(fn func(key, value []byte) error) error {
 // rowSource calls fn for its rows in ascending order. fn must not retain the slices.
 type rowSource func(fn func(key, value []byte) error) error
 
-// leavesPerSource is the number of leaves that justifies another source and its goroutine.
+// leafPagesPerIterator is the number of leaf pages that justifies another rowIterator and its goroutine.
 const leavesPerSource = 1 << 10
 
 // sources splits the rows of a bucket into up to maxSources consecutive ranges, which can be read

@@ -76,7 +76,7 @@ func checkPages(file io.ReaderAt, tx *bbolt.Tx, maxRowBytes int) error {
 	return w.tree(uint64(tx.Cursor().Bucket().Root()), w.bucket)
 }
 
-// A bucketCheck validates the value of a nested bucket.
+// nestedBucketValidator validates the value of a nested bucket.
 type bucketCheck func(value page) error
 
 // rejectNestedBucket rejects buckets inside etcd's buckets, which never have any. Unlimited nesting could
@@ -206,7 +206,8 @@ func (w *pageWalker) bucket(value page) error {
 	return w.leaf(inline, &last, rejectNestedBucket)
 }
 
-// page holds the bytes of a bbolt page. Positions that have not been validated must be read with slice.
+// boltPage holds the bytes of a bbolt page. Positions that have not been validated must be read with
+// elementData.
 type page []byte
 
 func (p page) u32(at int) uint32       { return binary.LittleEndian.Uint32(p[at:]) }

@@ -35,12 +35,12 @@ type File struct {
 	// last called.
 	pause           func() error
 	bytesSincePause int
-	// untrusted and maxRowBytes are set by OpenUntrusted.
+	// isUntrusted and maxRowBytes are set by OpenUntrusted.
 	untrusted   bool
 	maxRowBytes int
-	// keysWithMissingLease is the result of KeysWithMissingLease.
+	// missingLeaseKeyCount is the result of MissingLeaseKeyCount.
 	keysWithMissingLease int
-	// digest is the result of Digest.
+	// copiedContentDigest is the result of CopiedContentDigest.
 	digest digest
 }
 
@@ -70,7 +70,7 @@ func Open(path string, check HashCheck) (*File, error) {
 }
 
 // OpenPaced is like Open, for a member that is serving requests. It calls pause between short units of work,
-// and so does Export before it has anything to put. An error from pause aborts the work.
+// and so does ExportRows before it has anything to put. An error from pause aborts the work.
 func OpenPaced(path string, check HashCheck, pause func() error) (*File, error) {
 	return openFile(&File{path: path, pause: pause}, check)
 }

@@ -18,7 +18,7 @@ import (
 type Requirements struct {
 	// Revision is the latest revision.
 	Revision int64
-	// Rows is the number of key revisions, and RowBytes is their total size.
+	// RowCount is the number of key revisions, and TotalRowBytes is their total size.
 	Rows, RowBytes int64
 	Leases         int
 	// RowsWithMissingLease is the number of revisions whose lease is not in the file. During an import, each

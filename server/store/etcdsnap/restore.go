@@ -18,13 +18,13 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Contents describes a file, as returned by Inspect.
+// SnapshotMetadata describes a snapshot file, as returned by ValidateForRestore.
 type Contents struct {
 	// Revision is the latest revision.
 	Revision   int64
 	Compaction mvcc.Compaction
-	// Index and Term identify the last Raft entry that the file includes. They are 0 for files from old etcd
-	// versions, which did not store them.
+	// RaftIndex and RaftTerm identify the last Raft entry that the file includes. They are 0 for files from
+	// old etcd versions, which did not store them.
 	Index, Term uint64
 }
 
@@ -46,10 +46,10 @@ func (f *File) Inspect(bump uint64) (c Contents, err error) {
 // CheckpointWriter calls write with a new index checkpoint file, and returns once that file is durable.
 type CheckpointWriter func(write func(io.WriterAt) error) error
 
-// CopyTo loads a file that Inspect accepted into an empty engine: the keys and their history, the compaction
-// state, the leases, the users and the roles. It returns the revision. It does not copy the members, their
-// alarms, or the Raft index and term, which belong to another cluster; the caller writes new ones with
-// package state.
+// CopyToEngine loads a file that ValidateForRestore accepted into an empty engine: the keys and their
+// history, the compaction state, the leases, the users and the roles. It returns the revision. It does not
+// copy the members, their alarms, or the Raft index and term, which belong to another cluster; the caller
+// writes new ones with package state.
 //
 // checkpoint receives the index checkpoint for that initial state, unless a compaction is unfinished.
 //
@@ -123,7 +123,7 @@ func (c *Contents) includeLatestRow(key []byte) error {
 	return err
 }
 
-// readMeta reads the Contents fields that are stored in the meta bucket.
+// readMetaBucket reads the SnapshotMetadata fields that are stored in the meta bucket.
 func readMeta(tx *bbolt.Tx) (c Contents, err error) {
 	meta := tx.Bucket(bucketMeta)
 	c.Index, c.Term = metaUint64(meta.Get(metaIndex)), metaUint64(meta.Get(metaTerm))

@@ -22,13 +22,13 @@ const stepBytes = 512 << 10
 
 var errViewChanged = errors.New("the rows of an immutable view changed between two scans")
 
-// Snapshot generates a database from an immutable view of the state, without storing it anywhere.
+// Streamer generates a database from an immutable view of the state, without storing it anywhere.
 //
-// The view is scanned twice, because the size of the database and its meta pages must be sent first: Prepare
-// computes the layout, and Stream generates the pages. A temporary file would save one scan, but it is
-// uncompressed, and so can be several times as large as the store and its quota.
+// The view is scanned twice, because the size of the database and its meta pages must be sent first:
+// NewStreamer computes the layout, and Stream generates the pages. A temporary file would save one scan, but
+// it is uncompressed, and so can be several times as large as the store and its quota.
 //
-// A Snapshot is not safe for concurrent use.
+// A Streamer is not safe for concurrent use.
 type Snapshot struct {
 	view     *state.Snapshot
 	pacer    *pace.Pacer
@@ -37,9 +37,9 @@ type Snapshot struct {
 	contents Contents
 }
 
-// Prepare computes the layout of the database for a view, which must stay open until Stream has
-// returned. pacer paces Prepare and Stream, and may be nil. The error is mvcc.ErrDeletePending if the view
-// lacks rows of a large delete.
+// NewStreamer computes the layout of the database for a view, which must stay open until Stream has returned.
+// pacer throttles NewStreamer and Stream, and may be nil. The error is mvcc.ErrDeletePending if a large range
+// delete has not yet written all its rows to the view.
 func Prepare(ctx context.Context, view *state.Snapshot, pacer *pace.Pacer) (*Snapshot, error) {
 	if err := mvcc.CheckDeletesWritten(view, view.Prefix); err != nil {
 		return nil, err
@@ -51,7 +51,7 @@ func Prepare(ctx context.Context, view *state.Snapshot, pacer *pace.Pacer) (*Sna
 	return s, nil
 }
 
-// Contents returns what Inspect would report for the database.
+// Metadata returns what ValidateForRestore would report for the database.
 func (s *Snapshot) Contents() Contents { return s.contents }
 
 // SizeBytes returns the size of the database, excluding the SHA-256 hash.

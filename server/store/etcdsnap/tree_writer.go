@@ -25,15 +25,15 @@ type treeWriter struct {
 	levels []*openPage
 	// lastKey is the key of the last row of the current tree.
 	lastKey []byte
-	// out holds the complete pages that the caller has not taken yet. They end before next.
+	// emittedPages holds the complete pages that the caller has not taken yet. They end before nextPageID.
 	out []byte
 }
 
 // openPage is a page that still accepts elements.
 type openPage struct {
-	// elements are encoded as in the page, except that their positions are relative to bytes.
+	// encodedElements are encoded as in the page, except that their positions are relative to keyValueData.
 	elements, bytes []byte
-	// omittedBytes is the length of the values that layoutOnly has left out of bytes.
+	// omittedValueBytes is the length of the values that layoutOnly has left out of keyValueData.
 	omittedBytes int
 }
 
@@ -130,7 +130,7 @@ func (w *treeWriter) closePage(level int) {
 	p.reset()
 }
 
-// emit assigns the next ID to the open page of a level and appends the page to out.
+// emitPage assigns the next ID to the open page of a level and appends the page to emittedPages.
 func (w *treeWriter) emit(level int) (id uint64) {
 	p, id := w.levels[level], w.next
 	pages := (p.size() + w.pageSize - 1) / w.pageSize

@@ -29,7 +29,7 @@ const (
 	noFreelist = math.MaxUint64
 )
 
-// source provides the rows of a database. leases and keys yield theirs in ascending order.
+// databaseRows provides the rows of a database. forEachLease and forEachKey yield theirs in ascending order.
 type source struct {
 	metadata []bucketRow
 	leases   func(fn func(lease.Lease) error) error

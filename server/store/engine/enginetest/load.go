@@ -22,7 +22,7 @@ func loadRows() (keys, values [][]byte) {
 	return keys, values
 }
 
-// loadPart returns a Part that reuses its key and value buffers, so the engine must copy them.
+// newLoadPartition returns a partition that reuses its key and value buffers, so the engine must copy them.
 func loadPart(keys, values [][]byte) engine.Part {
 	return func(put func(key, value []byte) error) error {
 		var key, value []byte
@@ -89,8 +89,8 @@ func testLoadOfNothing(t *testing.T, o engine.Opener) {
 	wantRows(t, e, revisions, "a=1")
 }
 
-// testLoadFails checks that Load returns an error, whether the failure comes early or late,
-// and does not hang.
+// testLoadFails checks that BulkLoad returns an error, whether the failure comes early or late, and does not
+// hang.
 func testLoadFails(t *testing.T, o engine.Opener) {
 	broken := errors.New("broken")
 	keys, values := loadRows()

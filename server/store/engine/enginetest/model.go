@@ -86,7 +86,7 @@ type modelRun struct {
 	want model
 	// snaps holds the open snapshots and their expected content.
 	snaps []modelSnap
-	// next generates ascending keys for Revisions.
+	// next generates ascending keys for RevisionsSpace.
 	next int
 }
 

@@ -93,8 +93,8 @@ func testCloseDuringASlowScan(t *testing.T, o engine.Opener) {
 	<-closed
 }
 
-// writeGenerations applies batches until stop is closed. Each batch sets all Meta rows to the same new
-// number, and advances a sliding window of Revisions rows.
+// writeGenerations applies batches until stop is closed. Each batch sets all MetaSpace rows to the same new
+// number, and advances a sliding window of RevisionsSpace rows.
 func writeGenerations(e *testEngine, stop <-chan struct{}, done *atomic.Uint64) error {
 	b := engine.NewBatch()
 	for i := uint64(1); ; i++ {

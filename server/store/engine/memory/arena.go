@@ -23,10 +23,10 @@ type allocation struct {
 	size int
 }
 
-// arena stores the bytes of a space's rows in large chunks, so that the garbage collector sees millions of
+// rowArena stores the bytes of a space's rows in large chunks, so that the garbage collector sees millions of
 // rows as a few pointer-free objects. Written bytes are immutable, so readers can retain slices of them
-// without a lock; such slices keep the chunk alive. When too few rows of a chunk are still live, space.sweep
-// moves them to another chunk, as in a log-structured file system.
+// without a lock; such slices keep the chunk alive. When too few rows of a chunk are still live,
+// versionedTable.evacuateSparseChunks moves them to another chunk, as in a log-structured file system.
 //
 //	row      = full | revision
 //	full     = key length<<2 uvarint | value length uvarint | key | value
@@ -34,7 +34,8 @@ type allocation struct {
 //	         | main<<2 + 2 uvarint | sub uvarint | value length uvarint | value
 //
 // In a revision row, main is the zigzag-encoded difference between the key's main revision and the chunk's.
-// All revision rows of a chunk have the same prefix. sub is revisionKey.sub, which is 0 in the first form.
+// All revision rows of a chunk have the same prefix. sub is revisionKey.subRevisionAndTombstone, which is 0
+// in the first form.
 //
 // The writer appends rows concurrently with readers. Readers access only rows that they found in the tree,
 // and the writer holds the engine's lock when it inserts a row there.
@@ -60,13 +61,14 @@ type arena struct {
 // chunk is a large block of memory for rows.
 type chunk struct {
 	data []byte
-	// main and prefix come from the chunk's first revision key. hasBase is true once there is such a key.
+	// baseMainRevision and baseKeyPrefix come from the chunk's first revision key. hasBaseRevision is true
+	// once there is such a key.
 	main    uint64
 	prefix  uint32
 	hasBase bool
-	// Only the writer uses the fields below. queued is true while the chunk is in arena.sparse. used is the
-	// size of all rows, and live is the size of those that have not been dropped. Invariant: 0 <= live <=
-	// used <= len(data).
+	// Only the writer uses the fields below. isQueuedForEvacuation is true while the chunk is in
+	// rowArena.sparseChunkIndexes. usedBytes is the size of all rows, and liveBytes is the size of those that
+	// are not garbage. Invariant: 0 <= liveBytes <= usedBytes <= len(data).
 	queued     bool
 	used, live int
 }
@@ -178,7 +180,7 @@ func newPages(size int) []byte {
 	return b
 }
 
-// close waits for the goroutine that preallocate started.
+// close waits for the goroutine that preallocateNextChunk started.
 func (h *arena) close() {
 	if h.nextChunk != nil {
 		<-h.nextChunk

@@ -66,7 +66,8 @@ type fileWriter struct {
 	// out buffers complete blocks that have not been written yet.
 	out []byte
 	sum uint32
-	// totalRows is the number of rows in the file. rows and payload belong to the current block.
+	// totalRowCount is the number of rows in the file. blockRowCount and blockPayload belong to the current
+	// block.
 	totalRows uint64
 	rows      uint32
 	payload   []byte

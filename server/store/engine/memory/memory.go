@@ -25,7 +25,7 @@ type Opener struct {
 	Logger *slog.Logger
 }
 
-// Name returns the engine's name, as used in flags and in the data directory's marker.
+// Name returns the engine's name, as used in flags and in the data directory's MARKER file.
 func (o Opener) Name() string { return "memory" }
 
 // Open loads the snapshot file in dir, or returns an empty engine if there is none. If the file is corrupt,
@@ -74,7 +74,7 @@ type memory struct {
 	fileBytes atomic.Int64
 
 	snapshots snapshotSet
-	// current and allocations are scratch state of Apply, kept to avoid allocating.
+	// currentApply and batchAllocations are scratch state of Apply, kept to avoid allocating.
 	current     writeContext
 	allocations []allocation
 }
@@ -88,7 +88,8 @@ const gcRowsPerApply = 128
 // up with puts of any size.
 const gcMoveBytesPerApply = 1 << 20
 
-// maxRetainedAllocations is the largest capacity of memory.allocations that is kept for the next batch.
+// maxRetainedAllocations is the largest capacity of memoryEngine.batchAllocations that is kept for the next
+// batch.
 const maxRetainedAllocations = 16 << 10
 
 // Apply writes a batch atomically.
@@ -121,8 +122,8 @@ func (e *memory) Apply(b *engine.Batch) error {
 	return nil
 }
 
-// allocate copies a batch's rows into the arenas. Readers cannot see them until they are in the tree. If the
-// batch refers to an unknown space, allocate drops the copied rows and returns an error.
+// copyRowsToArenas copies a batch's rows into the arenas. Readers cannot see them until they are in the tree.
+// If the batch refers to an unknown space, it discards the copied rows and returns an error.
 func (e *memory) allocate(b *engine.Batch) error {
 	if cap(e.allocations) > maxRetainedAllocations {
 		e.allocations = nil
@@ -143,7 +144,7 @@ func (e *memory) allocate(b *engine.Batch) error {
 	return err
 }
 
-// undoAllocate drops the rows that allocate copied before it failed.
+// discardCopiedRows marks as garbage the rows that copyRowsToArenas copied before it failed.
 func (e *memory) undoAllocate(b *engine.Batch) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -2,7 +2,7 @@ package memory
 
 import "encoding/binary"
 
-// The keys in Revisions contain increasing revision numbers, so the arena can store them in a compact
+// The keys in RevisionsSpace contain increasing revision numbers, so the arena can store them in a compact
 // encoding. A revision key has this form:
 //
 //	+----------+---------+---------+---------+--------------+

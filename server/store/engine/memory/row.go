@@ -13,7 +13,7 @@ type row struct {
 const (
 	// deletedFlag marks a tombstone. The row stays in the tree as long as the key has older versions.
 	deletedFlag = 1 << 63
-	// olderFlag marks a row that has older versions in space.older.
+	// hasOlderVersionsFlag marks a row that has older versions in versionedTable.olderVersionsByKey.
 	olderFlag = 1 << 62
 	seqMask   = olderFlag - 1
 

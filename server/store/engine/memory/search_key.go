@@ -10,8 +10,8 @@ import (
 // dereferencing the key often misses the CPU cache.
 type searchKey struct {
 	key []byte
-	// prefix holds bytes 0 to 3 of the key and head holds bytes 4 to 11, big endian. A shorter key is padded
-	// with zeros.
+	// bytes0To3 and bytes4To11 hold those bytes of the key, big endian. A shorter key is padded with zeros.
+	// In a revision key, they are the keyspace prefix and the main revision.
 	head   uint64
 	prefix uint32
 }
@@ -44,8 +44,8 @@ func (s *separatorKey) compare(key *searchKey) int {
 	return bytes.Compare(s.key, key.key)
 }
 
-// interpolate estimates the index of a key among n keys, assuming that their heads are evenly distributed
-// from low to high. The estimate is only the starting point of a search, so it need not be exact.
+// interpolateKeyIndex estimates the index of a key among n keys, assuming that their bytes 4 to 11 are evenly
+// distributed from low to high. The estimate is only the starting point of a search, so it need not be exact.
 func interpolate(low, high uint64, n int, head uint64) int {
 	switch {
 	case head <= low:

@@ -77,8 +77,8 @@ func addCRC(sum, crc uint32) uint32 {
 // decoder reads a snapshot file sequentially.
 type decoder struct {
 	r io.Reader
-	// offset is the position of the next unread byte, and remaining is the number of unread bytes. A length
-	// field that exceeds remaining is treated as corruption.
+	// offset is the position of the next unread byte. A length field that exceeds remainingBytes is treated
+	// as corruption.
 	offset, remaining int64
 	sum               uint32
 	rows              uint64

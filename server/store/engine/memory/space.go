@@ -2,17 +2,17 @@ package memory
 
 import "sort"
 
-// space is one key space. The tree holds the latest version of every key. Older versions that are still
-// visible to an open snapshot are kept in a separate map, so that rows stay small and versioning is free
-// while no snapshot is open.
+// versionedTable holds the rows of one engine.Space. A B+ tree holds the latest version of every key. Older
+// versions that are still visible to an open snapshot are kept in a separate map, so that rows stay small and
+// versioning is free while no snapshot is open.
 type space struct {
 	arena *arena
 	tree  tree
 	// older holds the older versions of each key, oldest first. A key is in the map if and only if its row
 	// has olderFlag.
 	older map[string][]row
-	// retired queues the keys of older in the order in which their versions were replaced. A key may appear
-	// more often than it has versions.
+	// supersededVersions queues the keys of olderVersionsByKey in the order in which their versions were
+	// replaced. A key may appear more often than it has versions.
 	retired retiredQueue
 	// liveRows is the number of rows that are not deleted, liveBytes is the length of their keys and values,
 	// and arenaBytes is their encoded size in the arena.
@@ -68,8 +68,8 @@ func newSpace() *space {
 // writeContext describes the batch that is being applied.
 type writeContext struct {
 	seq uint64
-	// openSnapshots holds the sequence numbers of the open snapshots, in ascending order. All are less than
-	// seq.
+	// openSnapshotSeqs holds the sequence numbers of the open snapshots, in ascending order. All are less
+	// than batchSeq.
 	openSnapshots []uint64
 }
 
@@ -136,9 +136,10 @@ func (s *space) remove(w *writeContext, key []byte) {
 	}
 }
 
-// retire handles a row that is being replaced. If a snapshot can see the row, it moves to s.older and
-// retained is true; otherwise the caller must drop its bytes. retire also drops the older versions that no
-// snapshot can see, and hasOlder reports whether any remain.
+// supersedeVersion handles a row that is being replaced. If a snapshot can see the row, it moves to
+// s.olderVersionsByKey and retained is true; otherwise the caller must mark its bytes as garbage.
+// supersedeVersion also drops the older versions that no snapshot can see, and hasOlder reports whether any
+// remain.
 func (s *space) retire(w *writeContext, key []byte, old *row) (hasOlder, retained bool) {
 	if !old.deleted() {
 		var buf keyBuffer

@@ -14,8 +14,7 @@ type tree struct {
 	arena *arena
 	root  *node
 	// last is the rightmost leaf.
-	last *leaf
-	// rows and leaves are the numbers of rows and leaves in the tree.
+	last         *leaf
 	rows, leaves int
 }
 
@@ -30,17 +29,18 @@ const (
 
 type leaf struct {
 	next *leaf
-	// Invariant: rows[:n] are in strictly ascending key order, and n > 0 unless the tree is empty.
+	// Invariant: rows[:rowCount] are in strictly ascending key order, and rowCount > 0 unless the tree is
+	// empty.
 	n int
-	// low and high are the searchKey.head values of the first and last keys.
+	// These are the searchKey.bytes4To11 values of the first and last keys, for interpolation search.
 	low, high uint64
 	rows      [leafRows]row
 }
 
 // node is an inner node. Its children are nodes or, at the lowest level, leaves.
 type node struct {
-	// Invariant: seps[i] is greater than every key under child i and not
-	// greater than any under child i+1; len(seps) is the number of children - 1.
+	// Invariant: separatorKeys[i] is greater than every key under child i and not greater than any under
+	// child i+1; len(separatorKeys) is the number of children - 1.
 	seps       []separatorKey
 	childNodes []*node
 	leaves     []*leaf
@@ -58,7 +58,7 @@ func (n *node) childIndex(key *searchKey) int {
 	if hi == 0 {
 		return 0
 	}
-	// The keys in Revisions are increasing numbers with few gaps, so interpolation gives a good starting
+	// The keys in RevisionsSpace are increasing numbers with few gaps, so interpolation gives a good starting
 	// point.
 	at := interpolate(n.seps[0].head, n.seps[hi-1].head, hi, key.head)
 	for step := 1; lo < hi; step *= 2 {
@@ -119,7 +119,7 @@ func (t *tree) search(l *leaf, key *searchKey, hint int) (i int, found bool) {
 	return lo, false
 }
 
-// setBounds sets low and high from the first and the last key.
+// updateLeafKeyBounds refreshes the cached bytes of a leaf's first and last keys.
 func (t *tree) setBounds(l *leaf) {
 	if l.n > 0 {
 		var buf keyBuffer

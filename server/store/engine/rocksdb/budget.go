@@ -21,7 +21,8 @@ type Budget struct {
 	mu sync.Mutex
 	// parts is the number of shares into which the budget is divided.
 	parts int
-	// refs counts the engines that are open or being opened. cache exists while refs is positive.
+	// engineCount counts the engines that are open or being opened. blockCache exists while engineCount is
+	// positive.
 	cache *grocksdb.Cache
 	refs  int
 	// open maps each open engine to its Opener.
@@ -59,8 +60,8 @@ func (o Opener) share(parts int) (Options, compactionSizes) {
 	return o.Options, compactionSizesFor(o.VolumeBytes / int64(parts))
 }
 
-// acquire returns the number of shares and the block cache for an engine that is about to be opened. It must
-// be followed by register or release.
+// acquireBlockCache returns the number of shares and the block cache for an engine that is about to be
+// opened. It must be followed by registerEngine or releaseEngine.
 func (b *Budget) acquire(o Options) (parts int, cache *grocksdb.Cache) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -78,7 +79,7 @@ func (b *Budget) register(e *rocksEngine, o Opener, parts int) error {
 	if parts == b.parts {
 		return nil
 	}
-	return e.resize(o.share(b.parts)) // Divide was called meanwhile
+	return e.resize(o.share(b.parts)) // SetShareCount was called meanwhile
 }
 
 // release records that an engine was closed. e is nil if the engine failed to open.

@@ -21,7 +21,8 @@ type compactionSizes struct {
 const (
 	// A compaction may use 1/compactionVolumeDivisor of the volume.
 	compactionVolumeDivisor = 32
-	// minCompactionBytes is the lower bound for that limit. Smaller compactions would only be more numerous.
+	// minCompactionBytes is the lower bound for a compaction's share of the volume. Smaller compactions would
+	// only be more numerous.
 	minCompactionBytes = 2 << 20
 )
 

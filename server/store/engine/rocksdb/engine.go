@@ -26,7 +26,7 @@ type rocksEngine struct {
 	gate gate
 	// closing is set before the gate closes, so that defragmentation and scans stop early.
 	closing atomic.Bool
-	// Only Apply uses batch.
+	// Only Apply uses batchEncoder.
 	batch batchBuilder
 	sizes sizeCache
 

@@ -19,8 +19,8 @@ import (
 // loadChunkBytes is the size of the chunks in which rows are passed to RocksDB.
 const loadChunkBytes = 256 << 10
 
-// Load writes SST files directly, bypassing the memtables, and ingests them in one step. Each part has its
-// own files and goroutine, because writing the files is most of the work.
+// BulkLoad writes SST files directly, bypassing the memtables, and ingests them in one step. Each partition
+// has its own files and goroutine, because writing the files is most of the work.
 func (e *rocksEngine) Load(s engine.Space, parts ...engine.Part) error {
 	if err := checkSpace(s); err != nil {
 		return fmt.Errorf("load: %w", err)
@@ -41,7 +41,7 @@ func (e *rocksEngine) Load(s engine.Space, parts ...engine.Part) error {
 	return nil
 }
 
-// bulkLoad is the state of one call to Load.
+// bulkLoad is the state of one call to BulkLoad.
 type bulkLoad struct {
 	loaders []*partLoader
 	// failed is set when a part fails, so that the other parts stop early.

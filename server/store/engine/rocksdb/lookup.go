@@ -33,7 +33,7 @@ func (l *lookup) set(keys [][]byte) {
 	l.values = l.values[:len(keys)]
 }
 
-// minIteratorKeys is the minimum number of keys for which get tries an iterator first.
+// minKeysForIteratorLookup is the minimum number of keys for which getMany tries an iterator first.
 const minIteratorKeys = 16
 
 // get sets values[i] to the value of keys[i], as Reader.GetMany does.

@@ -23,7 +23,7 @@ type Opener struct {
 	Budget *Budget
 }
 
-// Name returns the engine's name, as used in flags and in the data directory's marker.
+// Name returns the engine's name, as used in flags and in the data directory's MARKER file.
 func (o Opener) Name() string { return "rocksdb" }
 
 // withDefaults sets the defaults and validates the options.

@@ -14,7 +14,7 @@ import (
 type sizeStats struct {
 	// tableBytes and memoryBytes are the sizes of the SST files and of the memtables.
 	tableBytes, memoryBytes int64
-	// otherBytes is the size of everything except the Revisions space.
+	// otherBytes is the size of everything except RevisionsSpace.
 	otherBytes int64
 	// compressionRatio is the size of the SST files divided by the size of the revisions in them. It is less
 	// than 1 if the data compresses.
@@ -45,7 +45,7 @@ type sizeCache struct {
 	added atomic.Int64
 
 	mu sync.Mutex
-	// last and measuredAt are the last measurement and its time. They are guarded by mu.
+	// lastStats and measuredAt are the last measurement and its time. They are guarded by mu.
 	last       sizeStats
 	measuredAt time.Time
 }

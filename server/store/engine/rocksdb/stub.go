@@ -25,7 +25,7 @@ func (o Opener) Open(string) (engine.Engine, error) {
 // Open returns an error, because this binary was built without RocksDB.
 func (i Inspector) Open(dir string) (engine.Engine, error) { return i.Opener.Open(dir) }
 
-// Budget is a stub in builds without RocksDB.
+// SharedBudget is a stub in builds without RocksDB.
 type Budget struct{}
 
 // NewBudget returns an empty budget.

@@ -26,7 +26,7 @@ const (
 // batchBuilder encodes write batches into a reused buffer.
 type batchBuilder struct {
 	rep []byte
-	// ops counts the operations in rep.
+	// opCount counts the operations in encodedBatch.
 	ops uint32
 	// families holds the column family ID of each space.
 	families [engine.SpaceCount]uint32
