@@ -236,7 +236,7 @@ type GroupsStatus struct {
 	//
 	// +optional
 	LastChange string `json:"lastChange,omitempty"`
-	// LastChangeTime is the time of lastChangeIndex.
+	// LastChangeTime is the time of lastChange.
 	//
 	// +optional
 	LastChangeTime *metav1.Time `json:"lastChangeTime,omitempty"`

@@ -135,7 +135,7 @@ func TestUndeleteUnderAnotherName(t *testing.T) {
 	createKeyspaces(t, n, "a")
 	putIn(t, n, "a", "k", "second")
 	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "a"}, codes.AlreadyExists, "under a different name")
-	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "a", NewName: "A"}, codes.InvalidArgument, "not valid")
+	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "a", NewName: "A"}, codes.InvalidArgument, "invalid keyspace name")
 	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "b"}, codes.NotFound, `soft-deleted keyspace "b" not found`)
 	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "a", NewName: "b"}, codes.OK, "")
 	for name, want := range map[string]string{"a": "second", "b": "first"} {

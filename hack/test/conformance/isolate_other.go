@@ -11,21 +11,21 @@ import (
 )
 
 const (
-	insideWord = "inside-namespaces"
+	initSubcommand = "inside-namespaces"
 	hostsName  = "hosts"
 )
 
 var errNeedsLinux = errors.New("the conformance suites require Linux namespaces")
 
-func isolated(ctx context.Context, _, _, _ string, argv []string) *exec.Cmd {
+func isolatedCommand(ctx context.Context, _, _, _ string, argv []string) *exec.Cmd {
 	return exec.CommandContext(ctx, argv[0], argv[1:]...)
 }
 
-func runInside([]string) int {
+func runInit([]string) int {
 	fmt.Fprintln(os.Stderr, "conformance:", errNeedsLinux)
 	return 2
 }
 
 func runServer([]string) error { return errNeedsLinux }
 
-func shownFolder(...string) (string, error) { return "", errNeedsLinux }
+func findMountPoint(...string) (string, error) { return "", errNeedsLinux }

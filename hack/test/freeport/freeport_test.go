@@ -41,7 +41,7 @@ func TestAddressesAreUniqueAcrossProcesses(t *testing.T) {
 		}
 		_ = l.Close()
 	}
-	other := exec.Command(os.Args[0], "-test.run=^TestNobodyElseGetsIt$")
+	other := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
 	other.Env = append(os.Environ(), "FREEPORT_OTHER=1")
 	out, err := other.Output()
 	if err != nil {

@@ -118,13 +118,13 @@ func TestFindReportsMissingInputs(t *testing.T) {
 		},
 		{
 			"incomplete bucket credentials", with(toBucket, func(s *fixture) { s.addSecret("s3", v1alpha1.StoreKeyAccessKeyID) }),
-			true, "SecretInvalid", "Secret s3 of spec.destination.objectStore.credentialsSecretRef has no secret-access-key",
+			true, "SecretInvalid", "Secret s3, referenced by spec.destination.objectStore.credentialsSecretRef, has no key secret-access-key",
 		},
 		{"no encryption key", with(encrypted), true, "SecretMissing", "spec.encryption.secretRef references Secret age"},
 		{"no identity for a restore test", with(encrypted, func(s *fixture) {
 			s.spec.Verify = v1alpha1.VerifyRestoreTest
 			s.addSecret("age", v1alpha1.EncryptionKeyRecipients)
-		}), true, "SecretInvalid", "has no identity"},
+		}), true, "SecretInvalid", "has no key identity"},
 		{"no CA", with(withTLSAndAuth), false, "CertificatesMissing", "Secret x-tls"},
 		{"no root password", with(withTLSAndAuth, withCertificates), false, "CredentialsMissing", "no root password"},
 		{"no keyspace", with(forKeyspace), true, "KeyspaceMissing", "MetaStoreKeyspace blue does not exist; create it, or reference another one in spec.keyspaceRef"},

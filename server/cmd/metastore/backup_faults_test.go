@@ -343,7 +343,7 @@ func TestBackupFlags(t *testing.T) {
 		text string
 		args []string
 	}{
-		{"0 arguments", []string{"take"}},
+		{"but got 0", []string{"take"}},
 		{"unknown flag: --too", []string{"take", "b", "--too", "x"}},
 		{"metastore backup list --from DESTINATION", []string{"list", t.TempDir()}},
 		{"metastore backup take --help", []string{"take", "b", "--too", "x"}},

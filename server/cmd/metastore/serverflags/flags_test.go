@@ -296,7 +296,7 @@ func TestBadConfigFiles(t *testing.T) {
 		"tab":                {"name:\n\tx\n", []string{"is not a valid YAML"}},
 		"own key misspelt":   {"keyspace-domian: a.test\n", []string{"line 2", `unknown setting "keyspace-domian"`}},
 		"no section":         {"peer-transport-security: a\n", []string{"peer-transport-security: a is not valid", "section"}},
-		"string for number":  {"heartbeat-interval: fast\n", []string{"line 2: heartbeat-interval: fast is not valid", "an integer"}},
+		"string for number":  {"heartbeat-interval: fast\n", []string{"line 2: heartbeat-interval: fast is not valid", "a non-negative integer"}},
 		"fraction":           {"heartbeat-interval: 1.5\n", []string{"heartbeat-interval: 1.5 is not valid"}},
 		"negative":           {"heartbeat-interval: -1\n", []string{"heartbeat-interval: -1 is not valid", "non-negative"}},
 		"too large":          {"max-concurrent-streams: 5000000000\n", []string{"max-concurrent-streams: 5000000000 is not valid"}},
